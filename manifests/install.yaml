@@ -14,9 +14,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.1
+    helm.sh/chart: althing-0.2.0
 spec:
   maxUnavailable: 1
   selector:
@@ -33,9 +33,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.1
+    helm.sh/chart: althing-0.2.0
 ---
 # Source: althing/templates/dashboards.yaml
 apiVersion: v1
@@ -46,9 +46,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.1
+    helm.sh/chart: althing-0.2.0
     grafana_dashboard: "1"
 data:
   cluster.json: |
@@ -120,9 +120,9 @@ spec:
             description: Copies a tenant while it serves, follows and compares it, and switches.
             properties:
               fromEtcd:
-                description: >-
-                  The etcd whose keys and leases fill the layout's keyspace, which must never
-                  have had a key. A change begins the copy anew.
+                description: |-
+                  The etcd whose keys and leases fill the layout's keyspace, which must never have had a key. A change begins the copy anew,
+                  but for one of clientsStopped.
                 nullable: true
                 properties:
                   caSecretName:
@@ -137,6 +137,11 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  clientsStopped:
+                    description: >-
+                      States that the etcd's clients are stopped. The switch still waits until nobody
+                      writes the keys.
+                    type: boolean
                   endpoints:
                     description: URLs of its members, such as `https://etcd-0.etcd:2379`.
                     items:
@@ -147,10 +152,23 @@ spec:
                     minItems: 1
                     type: array
                   fence:
-                    default: false
                     description: |-
-                      The consent to make these keys read-only in the etcd at the switch, for good. It needs the role root there. Without it, the
-                      switch waits until nobody writes them.
+                      The consent to make these keys read-only in the etcd at the switch, for good. It needs the role root there. The switch
+                      needs this or clientsStopped.
+                    nullable: true
+                    type: boolean
+                    x-kubernetes-validations:
+                    - message: >-
+                        leave spec.fromEtcd.fence out, and set spec.fromEtcd.clientsStopped once the
+                        etcd's clients are stopped
+                      rule: self
+                  noLoginNeeded:
+                    description: States that the keys need no login here, although they did in the etcd.
+                    type: boolean
+                  ownsPrefix:
+                    description: >-
+                      States that all keys with the prefix are this tenant's, although it ends inside
+                      a name, as /shop does in /shop-config.
                     type: boolean
                   prefix:
                     description: Takes only the keys with this prefix, and their leases.
@@ -1972,6 +1990,21 @@ spec:
                     spec.autoCompaction needs either retention, such as 1h, or revisions, such as
                     100000
                   rule: has(self.retention) != has(self.revisions)
+              hostNames:
+                description: |-
+                  Further host names by which clients reach the keyspace `default` on the shared port; those of the cluster's Services need no
+                  entry. Only the first label counts, and no keyspace can take it. A change causes a rolling restart.
+                items:
+                  maxLength: 253
+                  minLength: 1
+                  type: string
+                maxItems: 32
+                type: array
+                x-kubernetes-validations:
+                - message: >-
+                    spec.hostNames must be host names such as db.example.com, without a scheme,
+                    port or wildcard
+                  rule: self.all(host, host.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*$'))
               image:
                 description: Where the members' image comes from, if not from the operator's default.
                 nullable: true
@@ -2897,6 +2930,11 @@ spec:
                     nullable: true
                     pattern: ^[0-9a-f]{16}$
                     type: string
+                  noLoginNeeded:
+                    description: >-
+                      States that the keys need no login here, although they may have needed one and
+                      the backup lacks its users.
+                    type: boolean
                   podTemplate:
                     description: Changes to the pod of the Job.
                     nullable: true
@@ -3654,7 +3692,7 @@ spec:
           status:
             description: |-
               Status of a `RaftCluster`. Written by the operator only. Its memory is `clusterId`, `bootstrapped`, `image`, `served`,
-              `trial`, `lastValidSpec` and `rejectedImage`; the rest can be observed again.
+              `trial`, `lastValidSpec`, `rejectedImage` and `tenants`; the rest can be observed again.
             nullable: true
             properties:
               activity:
@@ -3856,6 +3894,13 @@ spec:
                 required:
                 - workloadHash
                 type: object
+              tenants:
+                description: |-
+                  Tenants besides `default`, with retained ones and deleted ones in their grace period; the last known number. While there
+                  is one, deleting the cluster needs the annotation althing.dev/allow-deletion: "true".
+                format: int32
+                nullable: true
+                type: integer
               trial:
                 description: "The canary: the member that restarted first for the newest change."
                 nullable: true
@@ -4254,6 +4299,11 @@ spec:
                 x-kubernetes-validations:
                 - message: spec.keyspace must be the name of a keyspace, such as default
                   rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
+              noLoginNeeded:
+                description: >-
+                  States that the keys need no login here, although they may have needed one and
+                  the backup lacks its users.
+                type: boolean
               podTemplate:
                 description: Changes to the pods of the Jobs.
                 nullable: true
@@ -4460,7 +4510,7 @@ spec:
                 nullable: true
                 type: string
               replace:
-                description: "Rolls back a keyspace that serves: its keys are backed up, and then replaced. Its address and certificates stay."
+                description: "Rolls back a keyspace that serves: its keys are backed up, and then replaced. Its address, certificates and users stay."
                 nullable: true
                 properties:
                   confirmKeyspace:
@@ -4953,6 +5003,12 @@ spec:
           spec:
             description: One keyspace of a cluster and how it is split into shards.
             properties:
+              admitClusterClients:
+                description: |-
+                  Lets the certificates of the cluster's clients, such as that of the Secret CLUSTER-client, open this keyspace too. Not given:
+                  they are refused, unless the keyspace is older than 0.2 and had no CA of its own; see status.admitsClusterClients.
+                nullable: true
+                type: boolean
               auth:
                 description: |-
                   Enables authentication, with exactly these users and roles. It needs TLS. If it is removed, these users are
@@ -5064,7 +5120,7 @@ spec:
               deletionGraceSeconds:
                 description: |-
                   With deletionPolicy Delete: for how long tenantUID can bring the deleted tenant back, up to 90 days. It keeps its name,
-                  port and disk space meanwhile. Not given: it is purged at once.
+                  port and disk space meanwhile. Not given: seven days. With 0, it is purged at once.
                 format: int32
                 maximum: 7776000.0
                 minimum: 0.0
@@ -5082,8 +5138,8 @@ spec:
                 type: string
               deliverTo:
                 description: >-
-                  Secrets, also of other namespaces, that get a copy of the endpoint and the
-                  client certificate.
+                  Secrets, also of other namespaces, that get the endpoint and a client
+                  certificate each. That of a removed one is revoked.
                 items:
                   description: A Secret that gets the keyspace's endpoint and client certificate.
                   properties:
@@ -5111,16 +5167,13 @@ spec:
                 maxItems: 16
                 type: array
               keyspace:
-                default: default
                 description: |-
                   The keyspace: an etcd revision domain of its own. Every cluster has `default`; any other name makes another one. A
-                  keyspace has one ShardLayout.
+                  keyspace has one ShardLayout. Not given: default, but a layout with a port or a Service must name it.
                 maxLength: 40
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - message: spec.keyspace cannot change; make another ShardLayout for another keyspace
-                  rule: self == oldSelf
                 - message: "spec.keyspace must be a DNS label of at most 40 characters such as default or audit-eu: small letters, digits and '-', beginning and ending with a letter or digit"
                   rule: size(self) <= 40 && self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
               limits:
@@ -5272,8 +5325,9 @@ spec:
                   rule: has(self.range) != has(self.hash)
               port:
                 description: |-
-                  A port where the members serve this keyspace only; the cluster's Service has it too. Without one, the keyspace is
-                  reached at the cluster's own port by a host whose first label is the keyspace's name.
+                  A port where the members serve this keyspace only; the cluster's Service has it too, and the Secret LAYOUT-keyspace has a
+                  certificate for it. Without one, the keyspace is reached at the cluster's own port by a host whose first label is the
+                  keyspace's name; see admitClusterClients.
                 format: int32
                 maximum: 65535.0
                 minimum: 1024.0
@@ -5363,6 +5417,11 @@ spec:
                     nullable: true
                     pattern: ^[0-9a-f]{16}$
                     type: string
+                  noLoginNeeded:
+                    description: >-
+                      States that the keys need no login here, although they may have needed one and
+                      the backup lacks its users.
+                    type: boolean
                   podTemplate:
                     description: Changes to the pod of the Job.
                     nullable: true
@@ -5849,9 +5908,9 @@ spec:
                 - message: spec.shards must be from 1 to 1024
                   rule: self >= 1 && self <= 1024
               tenantUID:
-                description: >-
-                  The only tenant that this layout may change or delete. It brings a deleted one
-                  back, and never creates an empty one.
+                description: |-
+                  The only tenant that this layout may change or delete. It brings a deleted one back, adopts one that was given to other
+                  Secrets, and never creates an empty one.
                 maxLength: 27
                 nullable: true
                 type: string
@@ -5861,13 +5920,13 @@ spec:
                     5f0c1d2e3a4b6978-7
                   rule: self.matches('^[0-9a-f]{16}-[0-9]{1,10}$')
               tls:
-                description: Client authentication (mTLS) on spec.port; by the cluster's CA if not given.
+                description: Client authentication (mTLS) on the keyspace's port.
                 nullable: true
                 properties:
                   clientCA:
-                    description: |-
-                      The CA of the keyspace's own clients. Its certificates are accepted on spec.port only. Of the cluster's
-                      certificates, that port then accepts only those for this keyspace.
+                    description: >-
+                      The CA of the keyspace's own clients. Its certificates are accepted on
+                      spec.port only.
                     nullable: true
                     properties:
                       secretName:
@@ -5880,7 +5939,7 @@ spec:
                     type: object
                   revokedAt:
                     description: |-
-                      Any change revokes the certificates that the operator has issued for spec.service, and issues a new one. Use the current
+                      Any change revokes the certificates that the operator has issued for this layout, and issues new ones. Use the current
                       time, such as 2026-01-31T12:00:00Z.
                     maxLength: 64
                     minLength: 1
@@ -5918,23 +5977,35 @@ spec:
                 (has(self.partitioning) && has(self.partitioning.hash)) ==
                 (has(oldSelf.partitioning) && has(oldSelf.partitioning.hash))
             - message: "spec.deletionPolicy: the keyspace default lives as long as its RaftCluster and cannot be deleted alone; write Retain or leave it out"
-              rule: "!has(self.deletionPolicy) || self.deletionPolicy == 'Retain' || self.keyspace != 'default'"
+              rule: "!has(self.deletionPolicy) || self.deletionPolicy == 'Retain' || (has(self.keyspace) && self.keyspace != 'default')"
             - message: "spec.restoreFrom: the keyspace default is created with its RaftCluster; write restoreFrom there"
-              rule: "!has(self.restoreFrom) || self.keyspace != 'default'"
+              rule: "!has(self.restoreFrom) || (has(self.keyspace) && self.keyspace != 'default')"
             - message: spec.limits.connections counts those to spec.port; give the keyspace a port
               rule: "!has(self.limits) || !has(self.limits.connections) || has(self.port) || has(self.service)"
             - message: spec.tls.clientCA is for the clients of spec.port; give the keyspace a port
               rule: "!has(self.tls) || !has(self.tls.clientCA) || has(self.port) || has(self.service)"
             - message: "spec.service: the keyspace default has the Service of its RaftCluster; name another keyspace"
-              rule: "!has(self.service) || self.keyspace != 'default'"
-            - message: "spec.deliverTo, spec.auth and spec.tls.revokedAt need a Service; add `service: {}`"
-              rule: >-
-                has(self.service) || !(has(self.deliverTo) || has(self.auth) || (has(self.tls)
-                && has(self.tls.revokedAt)))
+              rule: "!has(self.service) || (has(self.keyspace) && self.keyspace != 'default')"
+            - message: "spec.deliverTo and spec.auth need a Service; add `service: {}`"
+              rule: has(self.service) || !(has(self.deliverTo) || has(self.auth))
+            - message: "spec.tls.revokedAt: only a keyspace other than default, with a port or a Service, has certificates of its own"
+              rule: "!has(self.tls) || !has(self.tls.revokedAt) || has(self.service) || (has(self.port) && has(self.keyspace) && self.keyspace != 'default')"
+            - message: "spec.admitClusterClients: the keyspace default always admits them; name another keyspace, or leave it out"
+              rule: "!has(self.admitClusterClients) || (has(self.keyspace) && self.keyspace != 'default')"
+            - message: "spec.port needs spec.keyspace: name the tenant's keyspace, or write `keyspace: default` for the cluster's own"
+              rule: has(self.keyspace) || !has(self.port)
+            - message: spec.keyspace cannot change; make another ShardLayout for another keyspace
+              rule: "(has(self.keyspace) ? self.keyspace : 'default') == (has(oldSelf.keyspace) ? oldSelf.keyspace : 'default')"
           status:
             description: Status of a `ShardLayout`.
             nullable: true
             properties:
+              admitsClusterClients:
+                description: >-
+                  Whether the certificates of the cluster's clients open the keyspace. Absent for
+                  default, and until all members run 0.2.
+                nullable: true
+                type: boolean
               backup:
                 description: The tenant's backups, if its cluster has a RaftBackupSchedule.
                 nullable: true
@@ -6109,7 +6180,7 @@ spec:
                 nullable: true
                 type: string
               revocation:
-                description: The last removal of one of these CAs.
+                description: The last removal of one of these CAs, or of the cluster's clients.
                 nullable: true
                 properties:
                   applied:
@@ -6260,9 +6331,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.1
+    helm.sh/chart: althing-0.2.0
 rules:
   
   - apiGroups: [""]
@@ -6327,9 +6398,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.1
+    helm.sh/chart: althing-0.2.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -6344,9 +6415,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.1
+    helm.sh/chart: althing-0.2.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -6366,9 +6437,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.1
+    helm.sh/chart: althing-0.2.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -6384,9 +6455,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.1
+    helm.sh/chart: althing-0.2.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: althing-system:althing-operator}
 subjects: [{"kind":"ServiceAccount","name":"althing-operator","namespace":"althing-system"}]
 ---
@@ -6398,14 +6469,14 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.1
+    helm.sh/chart: althing-0.2.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: althing-system:althing-operator-nodes}
 subjects: [{"kind":"ServiceAccount","name":"althing-operator","namespace":"althing-system"}]
 ---
 # Source: althing/templates/rbac.yaml
-# The lease for the operators' leader election is in the operator's own namespace.
+# The lease for the operators' leader election, and the Secret with the readers' certificate, are in the operator's own namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -6414,13 +6485,17 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.1
+    helm.sh/chart: althing-0.2.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [create, get, update]
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: [althing-operator-reader]
+    verbs: [create, get, patch]
 ---
 # Source: althing/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -6431,9 +6506,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.1
+    helm.sh/chart: althing-0.2.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: althing-operator-lease}
 subjects: [{"kind":"ServiceAccount","name":"althing-operator","namespace":"althing-system"}]
 ---
@@ -6446,9 +6521,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.1
+    helm.sh/chart: althing-0.2.0
 spec:
   selector:
     app.kubernetes.io/name: althing-operator
@@ -6465,9 +6540,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.1
+    helm.sh/chart: althing-0.2.0
 spec:
   replicas: 2
   selector:
@@ -6479,9 +6554,9 @@ spec:
       labels:
         app.kubernetes.io/name: althing-operator
         app.kubernetes.io/instance: althing
-        app.kubernetes.io/version: "0.1.1"
+        app.kubernetes.io/version: "0.2.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: althing-0.1.1
+        helm.sh/chart: althing-0.2.0
     spec:
       serviceAccountName: althing-operator
       securityContext:
@@ -6490,7 +6565,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: operator
-          image: "localhost/althing-operator:0.1.1"
+          image: "localhost/althing-operator:0.2.0"
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_NAME
@@ -6502,9 +6577,9 @@ spec:
             - {name: ALTHING_NODE_IMAGE, value: "localhost/althing-node"}
             - {name: ALTHING_NODE_IMAGE_PULL_POLICY, value: "IfNotPresent"}
             - name: ALTHING_CLI_IMAGE
-              value: "localhost/althing:0.1.1"
+              value: "localhost/althing:0.2.0"
             - {name: ALTHING_MEMBER_USER, value: "auto"}
-            - {name: ALTHING_ADMIN_PEERS, value: "[{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"$(POD_NAMESPACE)\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"althing\",\"app.kubernetes.io/name\":\"althing-operator\"}}},{\"namespaceSelector\":{},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/name\":\"prometheus\"}}}]"}
+            - {name: ALTHING_ADMIN_PEERS, value: "[{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"$(POD_NAMESPACE)\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"althing\",\"app.kubernetes.io/name\":\"althing-operator\"}}},{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"monitoring\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/name\":\"prometheus\"}}}]"}
             - {name: ALTHING_OPEN_CLIENT_PORTS, value: "true"}
             - {name: ALTHING_LOG_FORMAT, value: "json"}
             - {name: RUST_LOG, value: "info"}
@@ -6538,3 +6613,55 @@ spec:
             matchLabels:
               app.kubernetes.io/name: althing-operator
               app.kubernetes.io/instance: althing
+---
+# Source: althing/templates/deletion-policy.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: deletion.althing.dev
+  annotations: {helm.sh/resource-policy: keep, kustomize.toolkit.fluxcd.io/prune: disabled, argocd.argoproj.io/sync-options: 'Prune=false,Delete=false'}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [althing.dev]
+        apiVersions: ["*"]
+        operations: [DELETE]
+        resources: [raftclusters]
+      # Kubernetes deletes the objects of a definition without asking a policy.
+      - apiGroups: [apiextensions.k8s.io]
+        apiVersions: ["*"]
+        operations: [DELETE]
+        resources: [customresourcedefinitions]
+  matchConditions:
+    - name: holds-tenants
+      expression: >-
+        request.resource.resource == 'raftclusters'
+        ? oldObject.?status.?tenants.orValue(0) > 0
+        : oldObject.metadata.name in ['raftclusters.althing.dev', 'shardlayouts.althing.dev']
+    - name: is-not-being-deleted
+      expression: "!has(oldObject.metadata.deletionTimestamp)"
+    - name: has-no-consent
+      expression: "oldObject.metadata.?annotations[?'althing.dev/allow-deletion'].orValue('') != 'true'"
+  validations:
+    - expression: "request.resource.resource != 'raftclusters' || has(namespaceObject.metadata.deletionTimestamp)"
+      reason: Forbidden
+      messageExpression: >-
+        'this cluster holds ' + string(oldObject.status.tenants) + ' tenant(s) besides default, counting retained ones and deleted ones
+        in their grace period. Move them first, or consent to their end: kubectl annotate raftcluster ' + oldObject.metadata.name
+        + ' --namespace ' + oldObject.metadata.namespace + ' althing.dev/allow-deletion=true'
+    - expression: "request.resource.resource == 'raftclusters'"
+      reason: Forbidden
+      messageExpression: >-
+        'this would delete all objects of the kind, and stop their tenants. To consent: kubectl annotate crd '
+        + oldObject.metadata.name + ' althing.dev/allow-deletion=true'
+---
+# Source: althing/templates/deletion-policy.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: deletion.althing.dev
+  annotations: {helm.sh/resource-policy: keep, kustomize.toolkit.fluxcd.io/prune: disabled, argocd.argoproj.io/sync-options: 'Prune=false,Delete=false'}
+spec:
+  policyName: deletion.althing.dev
+  validationActions: [Deny]

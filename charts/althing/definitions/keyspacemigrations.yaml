@@ -52,9 +52,9 @@ spec:
             description: Copies a tenant while it serves, follows and compares it, and switches.
             properties:
               fromEtcd:
-                description: >-
-                  The etcd whose keys and leases fill the layout's keyspace, which must never
-                  have had a key. A change begins the copy anew.
+                description: |-
+                  The etcd whose keys and leases fill the layout's keyspace, which must never have had a key. A change begins the copy anew,
+                  but for one of clientsStopped.
                 nullable: true
                 properties:
                   caSecretName:
@@ -69,6 +69,11 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  clientsStopped:
+                    description: >-
+                      States that the etcd's clients are stopped. The switch still waits until nobody
+                      writes the keys.
+                    type: boolean
                   endpoints:
                     description: URLs of its members, such as `https://etcd-0.etcd:2379`.
                     items:
@@ -79,10 +84,23 @@ spec:
                     minItems: 1
                     type: array
                   fence:
-                    default: false
                     description: |-
-                      The consent to make these keys read-only in the etcd at the switch, for good. It needs the role root there. Without it, the
-                      switch waits until nobody writes them.
+                      The consent to make these keys read-only in the etcd at the switch, for good. It needs the role root there. The switch
+                      needs this or clientsStopped.
+                    nullable: true
+                    type: boolean
+                    x-kubernetes-validations:
+                    - message: >-
+                        leave spec.fromEtcd.fence out, and set spec.fromEtcd.clientsStopped once the
+                        etcd's clients are stopped
+                      rule: self
+                  noLoginNeeded:
+                    description: States that the keys need no login here, although they did in the etcd.
+                    type: boolean
+                  ownsPrefix:
+                    description: >-
+                      States that all keys with the prefix are this tenant's, although it ends inside
+                      a name, as /shop does in /shop-config.
                     type: boolean
                   prefix:
                     description: Takes only the keys with this prefix, and their leases.

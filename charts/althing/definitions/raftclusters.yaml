@@ -78,6 +78,21 @@ spec:
                     spec.autoCompaction needs either retention, such as 1h, or revisions, such as
                     100000
                   rule: has(self.retention) != has(self.revisions)
+              hostNames:
+                description: |-
+                  Further host names by which clients reach the keyspace `default` on the shared port; those of the cluster's Services need no
+                  entry. Only the first label counts, and no keyspace can take it. A change causes a rolling restart.
+                items:
+                  maxLength: 253
+                  minLength: 1
+                  type: string
+                maxItems: 32
+                type: array
+                x-kubernetes-validations:
+                - message: >-
+                    spec.hostNames must be host names such as db.example.com, without a scheme,
+                    port or wildcard
+                  rule: self.all(host, host.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*$'))
               image:
                 description: Where the members' image comes from, if not from the operator's default.
                 nullable: true
@@ -1003,6 +1018,11 @@ spec:
                     nullable: true
                     pattern: ^[0-9a-f]{16}$
                     type: string
+                  noLoginNeeded:
+                    description: >-
+                      States that the keys need no login here, although they may have needed one and
+                      the backup lacks its users.
+                    type: boolean
                   podTemplate:
                     description: Changes to the pod of the Job.
                     nullable: true
@@ -1760,7 +1780,7 @@ spec:
           status:
             description: |-
               Status of a `RaftCluster`. Written by the operator only. Its memory is `clusterId`, `bootstrapped`, `image`, `served`,
-              `trial`, `lastValidSpec` and `rejectedImage`; the rest can be observed again.
+              `trial`, `lastValidSpec`, `rejectedImage` and `tenants`; the rest can be observed again.
             nullable: true
             properties:
               activity:
@@ -1962,6 +1982,13 @@ spec:
                 required:
                 - workloadHash
                 type: object
+              tenants:
+                description: |-
+                  Tenants besides `default`, with retained ones and deleted ones in their grace period; the last known number. While there
+                  is one, deleting the cluster needs the annotation althing.dev/allow-deletion: "true".
+                format: int32
+                nullable: true
+                type: integer
               trial:
                 description: "The canary: the member that restarted first for the newest change."
                 nullable: true

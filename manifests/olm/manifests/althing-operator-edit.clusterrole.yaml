@@ -5,7 +5,7 @@ metadata:
   labels:
     app.kubernetes.io/instance: althing
     app.kubernetes.io/name: althing-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
   name: althing-operator-edit

@@ -3,13 +3,13 @@ apiVersion: operators.coreos.com/v1alpha1
 kind: ClusterServiceVersion
 metadata:
   annotations:
-    alm-examples: "[{\"apiVersion\":\"althing.dev/v1alpha1\",\"kind\":\"RaftCluster\",\"metadata\":{\"name\":\"orders\"},\"spec\":{\"members\":3,\"storage\":{\"size\":\"1Gi\"},\"version\":\"0.1.1\"}},{\"apiVersion\":\"althing.dev/v1alpha1\",\"kind\":\"ShardLayout\",\"metadata\":{\"name\":\"orders\"},\"spec\":{\"clusterRef\":{\"name\":\"orders\"},\"shards\":1}}]"
+    alm-examples: "[{\"apiVersion\":\"althing.dev/v1alpha1\",\"kind\":\"RaftCluster\",\"metadata\":{\"name\":\"orders\"},\"spec\":{\"members\":3,\"storage\":{\"size\":\"1Gi\"},\"version\":\"0.2.0\"}},{\"apiVersion\":\"althing.dev/v1alpha1\",\"kind\":\"ShardLayout\",\"metadata\":{\"name\":\"orders\"},\"spec\":{\"clusterRef\":{\"name\":\"orders\"},\"shards\":1}}]"
     capabilities: Full Lifecycle
     categories: Database
-    containerImage: localhost/althing-operator:0.1.1
+    containerImage: localhost/althing-operator:0.2.0
     description: Sharded key-value clusters that speak the etcd v3 API
     operatorframework.io/suggested-namespace: althing-system
-  name: althing.v0.1.1
+  name: althing.v0.2.0
 spec:
   customresourcedefinitions:
     owned:
@@ -87,7 +87,7 @@ spec:
               labels:
                 app.kubernetes.io/instance: althing
                 app.kubernetes.io/name: althing-operator
-                app.kubernetes.io/version: "0.1.1"
+                app.kubernetes.io/version: "0.2.0"
             spec:
               containers:
               - env:
@@ -110,18 +110,18 @@ spec:
                 - name: ALTHING_NODE_IMAGE_PULL_POLICY
                   value: IfNotPresent
                 - name: ALTHING_CLI_IMAGE
-                  value: localhost/althing:0.1.1
+                  value: localhost/althing:0.2.0
                 - name: ALTHING_MEMBER_USER
                   value: auto
                 - name: ALTHING_ADMIN_PEERS
-                  value: "[{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"$(POD_NAMESPACE)\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"althing\",\"app.kubernetes.io/name\":\"althing-operator\"}}},{\"namespaceSelector\":{},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/name\":\"prometheus\"}}}]"
+                  value: "[{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"$(POD_NAMESPACE)\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"althing\",\"app.kubernetes.io/name\":\"althing-operator\"}}},{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"monitoring\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/name\":\"prometheus\"}}}]"
                 - name: ALTHING_OPEN_CLIENT_PORTS
                   value: "true"
                 - name: ALTHING_LOG_FORMAT
                   value: json
                 - name: RUST_LOG
                   value: info
-                image: localhost/althing-operator:0.1.1
+                image: localhost/althing-operator:0.2.0
                 imagePullPolicy: IfNotPresent
                 livenessProbe:
                   httpGet:
@@ -342,6 +342,16 @@ spec:
           - create
           - get
           - update
+        - apiGroups:
+          - ""
+          resourceNames:
+          - althing-operator-reader
+          resources:
+          - secrets
+          verbs:
+          - create
+          - get
+          - patch
         serviceAccountName: althing-operator
     strategy: deployment
   installModes:
@@ -363,10 +373,10 @@ spec:
   provider:
     name: Althing
   relatedImages:
-  - image: localhost/althing-operator:0.1.1
+  - image: localhost/althing-operator:0.2.0
     name: operator
-  - image: localhost/althing-node:0.1.1
+  - image: localhost/althing-node:0.2.0
     name: member
-  - image: localhost/althing:0.1.1
+  - image: localhost/althing:0.2.0
     name: cli
-  version: "0.1.1"
+  version: "0.2.0"

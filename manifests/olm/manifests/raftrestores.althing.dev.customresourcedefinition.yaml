@@ -87,6 +87,11 @@ spec:
                 x-kubernetes-validations:
                 - message: spec.keyspace must be the name of a keyspace, such as default
                   rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
+              noLoginNeeded:
+                description: >-
+                  States that the keys need no login here, although they may have needed one and
+                  the backup lacks its users.
+                type: boolean
               podTemplate:
                 description: Changes to the pods of the Jobs.
                 nullable: true
@@ -293,7 +298,7 @@ spec:
                 nullable: true
                 type: string
               replace:
-                description: "Rolls back a keyspace that serves: its keys are backed up, and then replaced. Its address and certificates stay."
+                description: "Rolls back a keyspace that serves: its keys are backed up, and then replaced. Its address, certificates and users stay."
                 nullable: true
                 properties:
                   confirmKeyspace:

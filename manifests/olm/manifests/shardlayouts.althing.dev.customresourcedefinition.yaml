@@ -64,6 +64,12 @@ spec:
           spec:
             description: One keyspace of a cluster and how it is split into shards.
             properties:
+              admitClusterClients:
+                description: |-
+                  Lets the certificates of the cluster's clients, such as that of the Secret CLUSTER-client, open this keyspace too. Not given:
+                  they are refused, unless the keyspace is older than 0.2 and had no CA of its own; see status.admitsClusterClients.
+                nullable: true
+                type: boolean
               auth:
                 description: |-
                   Enables authentication, with exactly these users and roles. It needs TLS. If it is removed, these users are
@@ -175,7 +181,7 @@ spec:
               deletionGraceSeconds:
                 description: |-
                   With deletionPolicy Delete: for how long tenantUID can bring the deleted tenant back, up to 90 days. It keeps its name,
-                  port and disk space meanwhile. Not given: it is purged at once.
+                  port and disk space meanwhile. Not given: seven days. With 0, it is purged at once.
                 format: int32
                 maximum: 7776000.0
                 minimum: 0.0
@@ -193,8 +199,8 @@ spec:
                 type: string
               deliverTo:
                 description: >-
-                  Secrets, also of other namespaces, that get a copy of the endpoint and the
-                  client certificate.
+                  Secrets, also of other namespaces, that get the endpoint and a client
+                  certificate each. That of a removed one is revoked.
                 items:
                   description: A Secret that gets the keyspace's endpoint and client certificate.
                   properties:
@@ -222,16 +228,13 @@ spec:
                 maxItems: 16
                 type: array
               keyspace:
-                default: default
                 description: |-
                   The keyspace: an etcd revision domain of its own. Every cluster has `default`; any other name makes another one. A
-                  keyspace has one ShardLayout.
+                  keyspace has one ShardLayout. Not given: default, but a layout with a port or a Service must name it.
                 maxLength: 40
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - message: spec.keyspace cannot change; make another ShardLayout for another keyspace
-                  rule: self == oldSelf
                 - message: "spec.keyspace must be a DNS label of at most 40 characters such as default or audit-eu: small letters, digits and '-', beginning and ending with a letter or digit"
                   rule: size(self) <= 40 && self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
               limits:
@@ -383,8 +386,9 @@ spec:
                   rule: has(self.range) != has(self.hash)
               port:
                 description: |-
-                  A port where the members serve this keyspace only; the cluster's Service has it too. Without one, the keyspace is
-                  reached at the cluster's own port by a host whose first label is the keyspace's name.
+                  A port where the members serve this keyspace only; the cluster's Service has it too, and the Secret LAYOUT-keyspace has a
+                  certificate for it. Without one, the keyspace is reached at the cluster's own port by a host whose first label is the
+                  keyspace's name; see admitClusterClients.
                 format: int32
                 maximum: 65535.0
                 minimum: 1024.0
@@ -474,6 +478,11 @@ spec:
                     nullable: true
                     pattern: ^[0-9a-f]{16}$
                     type: string
+                  noLoginNeeded:
+                    description: >-
+                      States that the keys need no login here, although they may have needed one and
+                      the backup lacks its users.
+                    type: boolean
                   podTemplate:
                     description: Changes to the pod of the Job.
                     nullable: true
@@ -960,9 +969,9 @@ spec:
                 - message: spec.shards must be from 1 to 1024
                   rule: self >= 1 && self <= 1024
               tenantUID:
-                description: >-
-                  The only tenant that this layout may change or delete. It brings a deleted one
-                  back, and never creates an empty one.
+                description: |-
+                  The only tenant that this layout may change or delete. It brings a deleted one back, adopts one that was given to other
+                  Secrets, and never creates an empty one.
                 maxLength: 27
                 nullable: true
                 type: string
@@ -972,13 +981,13 @@ spec:
                     5f0c1d2e3a4b6978-7
                   rule: self.matches('^[0-9a-f]{16}-[0-9]{1,10}$')
               tls:
-                description: Client authentication (mTLS) on spec.port; by the cluster's CA if not given.
+                description: Client authentication (mTLS) on the keyspace's port.
                 nullable: true
                 properties:
                   clientCA:
-                    description: |-
-                      The CA of the keyspace's own clients. Its certificates are accepted on spec.port only. Of the cluster's
-                      certificates, that port then accepts only those for this keyspace.
+                    description: >-
+                      The CA of the keyspace's own clients. Its certificates are accepted on
+                      spec.port only.
                     nullable: true
                     properties:
                       secretName:
@@ -991,7 +1000,7 @@ spec:
                     type: object
                   revokedAt:
                     description: |-
-                      Any change revokes the certificates that the operator has issued for spec.service, and issues a new one. Use the current
+                      Any change revokes the certificates that the operator has issued for this layout, and issues new ones. Use the current
                       time, such as 2026-01-31T12:00:00Z.
                     maxLength: 64
                     minLength: 1
@@ -1029,23 +1038,35 @@ spec:
                 (has(self.partitioning) && has(self.partitioning.hash)) ==
                 (has(oldSelf.partitioning) && has(oldSelf.partitioning.hash))
             - message: "spec.deletionPolicy: the keyspace default lives as long as its RaftCluster and cannot be deleted alone; write Retain or leave it out"
-              rule: "!has(self.deletionPolicy) || self.deletionPolicy == 'Retain' || self.keyspace != 'default'"
+              rule: "!has(self.deletionPolicy) || self.deletionPolicy == 'Retain' || (has(self.keyspace) && self.keyspace != 'default')"
             - message: "spec.restoreFrom: the keyspace default is created with its RaftCluster; write restoreFrom there"
-              rule: "!has(self.restoreFrom) || self.keyspace != 'default'"
+              rule: "!has(self.restoreFrom) || (has(self.keyspace) && self.keyspace != 'default')"
             - message: spec.limits.connections counts those to spec.port; give the keyspace a port
               rule: "!has(self.limits) || !has(self.limits.connections) || has(self.port) || has(self.service)"
             - message: spec.tls.clientCA is for the clients of spec.port; give the keyspace a port
               rule: "!has(self.tls) || !has(self.tls.clientCA) || has(self.port) || has(self.service)"
             - message: "spec.service: the keyspace default has the Service of its RaftCluster; name another keyspace"
-              rule: "!has(self.service) || self.keyspace != 'default'"
-            - message: "spec.deliverTo, spec.auth and spec.tls.revokedAt need a Service; add `service: {}`"
-              rule: >-
-                has(self.service) || !(has(self.deliverTo) || has(self.auth) || (has(self.tls)
-                && has(self.tls.revokedAt)))
+              rule: "!has(self.service) || (has(self.keyspace) && self.keyspace != 'default')"
+            - message: "spec.deliverTo and spec.auth need a Service; add `service: {}`"
+              rule: has(self.service) || !(has(self.deliverTo) || has(self.auth))
+            - message: "spec.tls.revokedAt: only a keyspace other than default, with a port or a Service, has certificates of its own"
+              rule: "!has(self.tls) || !has(self.tls.revokedAt) || has(self.service) || (has(self.port) && has(self.keyspace) && self.keyspace != 'default')"
+            - message: "spec.admitClusterClients: the keyspace default always admits them; name another keyspace, or leave it out"
+              rule: "!has(self.admitClusterClients) || (has(self.keyspace) && self.keyspace != 'default')"
+            - message: "spec.port needs spec.keyspace: name the tenant's keyspace, or write `keyspace: default` for the cluster's own"
+              rule: has(self.keyspace) || !has(self.port)
+            - message: spec.keyspace cannot change; make another ShardLayout for another keyspace
+              rule: "(has(self.keyspace) ? self.keyspace : 'default') == (has(oldSelf.keyspace) ? oldSelf.keyspace : 'default')"
           status:
             description: Status of a `ShardLayout`.
             nullable: true
             properties:
+              admitsClusterClients:
+                description: >-
+                  Whether the certificates of the cluster's clients open the keyspace. Absent for
+                  default, and until all members run 0.2.
+                nullable: true
+                type: boolean
               backup:
                 description: The tenant's backups, if its cluster has a RaftBackupSchedule.
                 nullable: true
@@ -1220,7 +1241,7 @@ spec:
                 nullable: true
                 type: string
               revocation:
-                description: The last removal of one of these CAs.
+                description: The last removal of one of these CAs, or of the cluster's clients.
                 nullable: true
                 properties:
                   applied:
