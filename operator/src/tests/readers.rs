@@ -28,7 +28,7 @@ async fn kept(harness: &mut Harness) -> Value {
 
 #[tokio::test]
 async fn the_readers_certificate_stays_until_its_secret_is_deleted() {
-    let mut harness = cluster(143, json!({})).await;
+    let mut harness = cluster(136, json!({})).await;
     harness.settle().await;
     let members = |harness: &Harness| entries(&harness.object("secrets", "orders-members"));
     assert!(members(&harness)["reader-ca.crt"].is_empty(), "pods can mount it");
