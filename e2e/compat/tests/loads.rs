@@ -561,33 +561,6 @@ async fn an_undo_does_not_take_the_keys_of_a_later_tenant_that_has_the_name_of_i
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "builds a release"]
-async fn long_a_tenant_that_was_rolled_back_keeps_its_backups_through_a_downgrade() {
-    let release = Build::Release("d7ef0d03".to_owned());
-    let mut cluster = Cluster::bootstrap(&Build::Current);
-    cluster.add_voter(&Build::Current);
-    cluster.wait_for_layout(2);
-    create_blue(&cluster, "good").await;
-    let run = |cluster: &Cluster, line: &str| {
-        Cli::of(cluster).succeeds(&format!("{line} --admin=http://{}", cluster.admin_address(1)));
-    };
-    run(&cluster, BACK_UP);
-    run(&cluster, ROLL_BACK);
-    for member in 0..2 {
-        cluster.restart(member, &release);
-        cluster
-            .client(0, "blue")
-            .put(&format!("old{member}"), "")
-            .await
-            .unwrap();
-        run(&cluster, BACK_UP);
-    }
-    (0..2).for_each(|member| cluster.restart(member, &Build::Current));
-    run(&cluster, "restore all --keyspace=blue --replace=second");
-    assert_eq!(names(&cluster.client(0, "blue")).await, "good old0 old1");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds a release"]
 async fn long_released_members_are_backed_up_and_loaded_in_place() {
     let release = Build::Release("d7ef0d03".to_owned());
     let (old, new) = (

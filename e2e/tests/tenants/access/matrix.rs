@@ -1,6 +1,6 @@
 //! Crosses all credentials with all ports, host names and admin routes of a member, and holds the outcomes against the table.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde_json::Value;
 
@@ -19,7 +19,7 @@ pub(super) struct Matrix<'a> {
     pub(super) side: usize,
     /// The keyspaces that this cluster is to serve.
     pub(super) serving: &'a [Keyspace],
-    pub(super) callers: &'a BTreeMap<Credential, Caller>,
+    pub(super) callers: Vec<(Credential, &'a Caller)>,
 }
 
 impl Matrix<'_> {
@@ -35,7 +35,7 @@ impl Matrix<'_> {
     /// Each outcome that the table does not have.
     pub(super) fn differences(&self) -> Vec<String> {
         let mut found = self.routes_without_a_row();
-        for (credential, caller) in self.callers {
+        for (credential, caller) in &self.callers {
             let mut note = |what: String| found.push(format!("{}: {credential:?} {what}", PAIR[self.side]));
             self.try_client_ports(*credential, caller, &mut note);
             self.try_admin_and_peer_port(*credential, caller, &mut note);

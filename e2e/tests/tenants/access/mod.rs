@@ -26,6 +26,8 @@ struct AccessStory<'a> {
     site: &'a Site,
     /// A credential stays here after its Secret has changed or gone, as a copy would.
     callers: BTreeMap<Credential, Caller>,
+    /// The member's and the operator's, for each of [`PAIR`].
+    administrators: Vec<[Caller; 2]>,
     /// The Secrets whose keys are tried.
     tried: BTreeSet<String>,
     /// For each of [`PAIR`].
@@ -39,14 +41,18 @@ impl AccessStory<'_> {
     }
 
     fn copy(&mut self, credential: Credential, secret: &str, entry: &str) {
+        let caller = self.caller(secret, entry);
+        self.callers.insert(credential, caller);
+    }
+
+    fn caller(&mut self, secret: &str, entry: &str) -> Caller {
         let pair: KeyPair = eventually(&format!("{secret} has {entry}.crt"), || {
             let found = self.site.api.get_uncached("Secret", secret).unwrap_or_default();
             let [certificate, key] = ["crt", "key"].map(|end| secret_entry(&found, &format!("{entry}.{end}")));
             certificate.zip(key).ok_or_else(String::new)
         });
-        self.callers
-            .insert(credential, Caller::with_tls(&self.authority(), Some(&pair)));
         self.tried.insert(secret.to_owned());
+        Caller::with_tls(&self.authority(), Some(&pair))
     }
 
     fn recipients(&self, names: &[&str]) -> Value {
@@ -111,7 +117,14 @@ impl AccessStory<'_> {
             site: self.site,
             side: *side,
             serving: &self.serving[*side],
-            callers: &self.callers,
+            callers: (self.callers.iter().map(|(credential, caller)| (*credential, caller)))
+                .chain(
+                    [Credential::Member, Credential::Operator]
+                        .into_iter()
+                        .zip(&self.administrators[*side]),
+                )
+                .chain([(Credential::OfOtherCluster, &self.administrators[1 - *side][1])])
+                .collect(),
         };
         let differences = Vec::from_iter(sides.iter().flat_map(|side| matrix(side).differences()));
         assert!(differences.is_empty(), "{moment}:\n{}", differences.join("\n"));
@@ -149,14 +162,14 @@ impl AccessStory<'_> {
         self.callers.insert(Credential::PlainText, Caller::plain());
         self.callers
             .insert(Credential::NoCertificate, Caller::with_tls(&self.authority(), None));
-        let [client, members] = ["client", "members"].map(|kind| format!("{}-{kind}", PAIR[0]));
-        self.copy(Credential::ClusterClient, &client, "tls");
-        self.copy(Credential::Member, &members, &format!("{}-0", PAIR[0]));
-        self.copy(Credential::Operator, &members, "operator");
+        self.copy(Credential::ClusterClient, &format!("{}-client", PAIR[0]), "tls");
         self.copy(Credential::AdminReader, READERS_SECRET, "tls");
         for (side, name) in PAIR.into_iter().enumerate() {
             await_object(site, CLUSTER, name, is_ready);
             self.write_owner(Default, side);
+            let entries = [format!("{name}-0"), "operator".to_owned()];
+            let callers = entries.map(|entry| self.caller(&format!("{name}-members"), &entry));
+            self.administrators.push(callers);
         }
         self.declare(
             Blue,
@@ -233,6 +246,7 @@ fn story(site: &Site, plan: &Plan) {
     let mut story = AccessStory {
         site,
         callers: BTreeMap::new(),
+        administrators: Vec::new(),
         tried: RECIPIENTS.map(str::to_owned).into(),
         serving: [Vec::new(), Vec::new()],
     };

@@ -10,8 +10,11 @@ pub(super) enum Credential {
     NoCertificate,
     /// `NAME-client`, which the quickstart gives to applications.
     ClusterClient,
+    /// Of the cluster that is called.
     Member,
     Operator,
+    /// Either of those, of a cluster that shares its CA by `ca-from`.
+    OfOtherCluster,
     /// For scrapes, the plugin and the admin page.
     AdminReader,
     /// `LAYOUT-keyspace`.
@@ -62,7 +65,7 @@ impl Credential {
     pub(super) fn opens(self, keyspace: Keyspace) -> bool {
         match self {
             Member | Operator => true,
-            ClusterClient => [Default, Shared].contains(&keyspace),
+            ClusterClient | OfOtherCluster => [Default, Shared].contains(&keyspace),
             OwnOf(own) => own == keyspace,
             Recipient => keyspace == Blue,
             PlainText | NoCertificate | AdminReader | FormerRecipient => false,
