@@ -347,7 +347,8 @@ mod tests {
     fn fields_that_would_be_ignored_at_the_cost_of_data_are_refused_but_read_from_an_earlier_folder() {
         let (cluster, layout) = (cluster(1, "1Gi"), layout("orders", "orders"));
         let with = |object: &str, field: &str| object.replace("spec: {", &format!("spec: {{{field}, "));
-        let auth = "service: {}, auth: {users: [{name: root, passwordSecretName: root, roles: [root]}]}";
+        let layout = with(&layout, "keyspace: blue");
+        let auth = "service: {}, auth: {users: [{name: app, passwordSecretName: app, roles: [root]}]}";
         for (objects, field) in [
             ([cluster.clone(), with(&layout, auth)], "spec.auth"),
             (
