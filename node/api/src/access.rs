@@ -3,7 +3,7 @@
 //! A service has no keyspace of its own: it gets one from [`Gate::admit`] with each request. While authentication is off
 //! that is the keyspace itself. Otherwise it is a [`Guarded`] one, which asks `althing-auth` about every operation with
 //! the user of the request. So a new call cannot forget the check, and operations are checked in their parsed form, after
-//! `range_end` has got its meaning. A member that has just started guards every keyspace until it has heard of the users.
+//! `range_end` has got its meaning. A member that has just started, or is cut off, guards every keyspace until its users are confirmed.
 //!
 //! Before all that, [`Gate::check_keyspace`] turns away clients whose certificate is not for this keyspace, whether
 //! authentication is on or not. [`crate::server`] asks it about every request, also those that no service sees.

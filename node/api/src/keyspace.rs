@@ -323,7 +323,7 @@ pub trait Auth: Send + Sync + 'static {
         Ok(None)
     }
 
-    /// Whether this member has heard of the users since it started. If not, [`Auth::guard`] may lack them, and only
+    /// Whether this member cannot have missed an `auth enable`. If it can, [`Auth::guard`] may lack the users, and only
     /// [`Auth::users`] has them all. Look here first: the member may hear of them in between.
     fn knows_users(&self) -> bool {
         true

@@ -474,7 +474,25 @@ mod tests {
             "priorityClassName": spec.priority_class_name,
         });
         expect![[r#"
-            affinity: {}
+            affinity:
+              podAntiAffinity:
+                preferredDuringSchedulingIgnoredDuringExecution:
+                - podAffinityTerm:
+                    labelSelector:
+                      matchLabels:
+                        app.kubernetes.io/component: member
+                        app.kubernetes.io/instance: orders
+                        app.kubernetes.io/name: althing
+                    topologyKey: kubernetes.io/hostname
+                  weight: 100
+                - podAffinityTerm:
+                    labelSelector:
+                      matchLabels:
+                        app.kubernetes.io/component: member
+                        app.kubernetes.io/instance: orders
+                        app.kubernetes.io/name: althing
+                    topologyKey: topology.kubernetes.io/zone
+                  weight: 50
             nodeSelector:
               disk: ssd
             priorityClassName: high
