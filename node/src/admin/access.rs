@@ -15,6 +15,7 @@ use super::port::Admins;
 use crate::config::tls::AdminReads;
 use crate::net::tls::AdminCaller;
 use crate::platform::ShardMapCache;
+use crate::service::upgrade::awaits_upgrade;
 use althing_admin::{ProblemReason, paths};
 use althing_api::ClientCertificate;
 use axum::extract::connect_info::Connected;
@@ -90,7 +91,7 @@ pub(super) async fn check(
     next: Next,
 ) -> Response {
     let credential = caller.credential();
-    let is_open = rules.reads == AdminReads::OpenUntilUpgraded && super::awaits_upgrade(&rules.shard_maps.current());
+    let is_open = rules.reads == AdminReads::OpenUntilUpgraded && awaits_upgrade(&rules.shard_maps.current());
     if let Some(reason) = refusal(credential, &request, &rules.hosts, is_open) {
         return refuse(ProblemReason::Forbidden, reason).into_response();
     }

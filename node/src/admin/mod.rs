@@ -54,8 +54,6 @@ use althing_admin::staging::{COMPACT_PATH, END_PATH, FREEZE_PATH, LOAD_PATH, LOA
 use althing_admin::tenants::{DELETION_PATH, LIST_PATH, ORDERS_PATH, PLATFORM_TOKEN_PATH, REVOCATION_PATH};
 use althing_api::keyspace::Keyspace;
 use althing_api::{Clients, LoginSettings};
-use althing_routing::shard_map::ShardMap;
-use althing_shard::map::FeatureLevel;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware::{from_fn, from_fn_with_state};
@@ -108,11 +106,6 @@ pub(crate) async fn serve_probes(acceptor: Acceptor, keyspace: Arc<dyn Keyspace>
     if let Err(error) = axum::serve(admins, service).await {
         tracing::error!(%error, "the port for metrics failed");
     }
-}
-
-/// Whether the cluster may still have members of release 0.1. A member that knows no cluster, or has lost its map, does not assume so.
-pub(crate) fn awaits_upgrade(shard_map: &ShardMap) -> bool {
-    shard_map.state.version > 0 && shard_map.tenants.level() < FeatureLevel::CLOSED
 }
 
 fn access_rules(context: &Context) -> AccessRules {

@@ -5,11 +5,11 @@ mod membership;
 mod platform_admission;
 mod streams;
 
-use crate::admin::awaits_upgrade;
 use crate::platform::RequestLayer;
 use crate::platform::member::Member;
 use crate::service::local_member::LocalMember;
 use crate::service::scratch_places::ScratchPlaces;
+use crate::service::upgrade::awaits_upgrade;
 use crate::telemetry::etcd_names::{self, MemberFacts};
 use crate::telemetry::metrics::CONTENT_TYPE;
 use crate::telemetry::own_series;

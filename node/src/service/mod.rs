@@ -8,3 +8,4 @@ pub(crate) mod quota;
 pub(crate) mod root_user;
 pub(crate) mod scratch_places;
 pub(crate) mod takeover_gate;
+pub(crate) mod upgrade;
