@@ -47,10 +47,10 @@ sections:
       MembersMissing: There are fewer voters than declared.
       NodeLost: A member's Kubernetes node is unreachable.
       LearnerBehind LearnerSilent: A new member is catching up, or does not respond to the leader.
-      Draining NoHome: A member that leaves or is evacuated is handing over its replicas, or no member can take them yet.
+      Draining NoHome: A member that leaves or is evacuated is sending its clients away or handing over its replicas, or no member can take them yet.
       FinishingGrowth: A member leaves only after new ones have joined.
       NoSuccessor: No voter has caught up to take over leadership.
-      RestartPending: A member waits for its turn in a rolling restart, or until the tenants' Services have dropped it.
+      RestartPending: A member waits for its turn in a rolling restart, or until the Services have dropped it and its clients have left.
       WouldLoseQuorum ShardAtRisk: The next step would endanger the meta group, or a shard.
       UnknownMember: A Raft member is none of this cluster's pods.
       OtherCluster: A volume belongs to another cluster.
