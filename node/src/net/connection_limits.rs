@@ -3,9 +3,9 @@
 //! Every connection takes a file descriptor and some memory of the process. The log and the state store need descriptors too, and
 //! without one the process ends. So a share is kept back for them, and clients wait in the kernel's queue when the rest is in use.
 
-use crate::client::withdrawal::Withdrawal;
 use crate::net::connection::Connection;
 use crate::net::places::{Visit, Visits};
+use crate::net::withdrawal::Withdrawal;
 use althing_api::OpenConnections;
 use rustix::process::{Resource, getrlimit};
 use std::io;

@@ -12,3 +12,4 @@ mod socket;
 pub(crate) mod socket_options;
 pub(crate) mod tls;
 mod unix_port;
+pub(crate) mod withdrawal;
