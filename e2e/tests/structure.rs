@@ -423,19 +423,20 @@ fn only_the_workspace_of_sql_has_its_libraries() {
 
 /// The top-level modules of `node/src`, lowest first, each with the modules that it may use. All of them must stand above it in this table,
 /// so the modules cannot import each other in a circle.
-const NODE_MODULES: [(&str, &[&str]); 26] = [
+const NODE_MODULES: [(&str, &[&str]); 27] = [
     ("clock", &[]),
     ("config", &[]),
     ("health", &[]),
     ("log_output", &[]),
     ("mailbox", &[]),
     ("memory_limit", &["config"]),
-    ("net", &["config"]),
+    ("permissions", &[]),
+    ("net", &["config", "permissions"]),
     ("node_info", &[]),
     ("runtime", &["log_output"]),
     ("telemetry", &["config", "log_output"]),
     ("setup", &["clock", "config", "memory_limit", "node_info", "telemetry"]),
-    ("storage", &["clock", "config", "setup", "telemetry"]),
+    ("storage", &["clock", "config", "permissions", "setup", "telemetry"]),
     (
         "replica",
         &[
@@ -596,6 +597,7 @@ const NODE_MODULES: [(&str, &[&str]); 26] = [
             "formation",
             "log_output",
             "node",
+            "permissions",
             "platform",
             "service",
             "storage",

@@ -26,6 +26,7 @@ mod net;
 pub mod node;
 mod node_info;
 mod peer_service;
+pub mod permissions;
 mod platform;
 mod replica;
 mod runtime;

@@ -3,7 +3,7 @@
 //! Contract: as in etcd, the file has the permissions that the inherited umask leaves, and goes with the port. A process that is killed leaves
 //! it behind, so the next one replaces it. The socket of a process that still listens, and any other file, stay as they are.
 
-use crate::storage::permissions;
+use crate::permissions;
 use std::fs;
 use std::io;
 use std::os::unix::fs::FileTypeExt;

@@ -19,7 +19,6 @@ mod log;
 pub(crate) mod lost_entries;
 mod meta_migration;
 mod open;
-pub mod permissions;
 pub mod recovery;
 mod salvage;
 pub(crate) mod shard_recovery;

@@ -1,11 +1,11 @@
 //! Opens the volume for a start: which member it belongs to, what it holds, and whether the member may start from it.
 
 use crate::config::Config;
+use crate::permissions;
 use crate::storage::error::VolumeError;
 use crate::storage::identity::{self, Claim, Identity};
 use crate::storage::lost_entries;
 use crate::storage::meta_migration;
-use crate::storage::permissions;
 use crate::storage::recovery;
 use crate::storage::shard_recovery;
 use crate::storage::volume::Volume;

@@ -55,7 +55,7 @@ fn is_own(name: &str) -> bool {
 }
 
 /// Takes the rights of others from what an earlier release, etcd or a copy has left in a data directory.
-pub(super) fn close_existing(data_dir: &Path) {
+pub(crate) fn close_existing(data_dir: &Path) {
     for entry in fs::read_dir(data_dir).into_iter().flatten().flatten() {
         // The log may be a link to another volume.
         if entry.file_name().to_str().is_some_and(is_own)
