@@ -169,7 +169,15 @@ async fn a_volume_without_its_identity_is_never_taken_for_new_and_gets_it_back()
     assert!(!done && said.contains("--cluster-id"), "{said}");
     let (done, said) = restore(&["--cluster-id", "c1"]);
     assert!(done, "{said}");
-    assert_eq!(std::fs::read(dir.join("identity.json")).unwrap(), identity);
+    // Its format follows the cluster's level at the next start.
+    let owner = |identity: &[u8]| {
+        let identity: serde_json::Value = serde_json::from_slice(identity).unwrap();
+        ["name", "memberId", "clusterId"].map(|field| identity[field].as_str().unwrap().to_owned())
+    };
+    assert_eq!(
+        owner(&std::fs::read(dir.join("identity.json")).unwrap()),
+        owner(&identity)
+    );
 
     // This identity is older than the bootstrap. The node must not create a new cluster over the log.
     let early = String::from_utf8(identity)

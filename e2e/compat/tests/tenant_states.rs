@@ -126,8 +126,9 @@ async fn a_tenant_adopts_a_released_folder_only_if_it_was_saved_last_there() {
             (CLUSTER_BACKUPS, ROLLED_BACK, true),
             (CLUSTER_BACKUPS, FROZEN, true),
         ] {
+            let save_as = format!("{}-{keyspace}", location.replace('/', "-"));
             let location = backups.path().join(location);
-            let flags = [format!("--keyspace={keyspace}"), format!("--replace=old-{keyspace}")];
+            let flags = [format!("--keyspace={keyspace}"), format!("--replace={save_as}")];
             let rolled_back = run(cli(&Build::Current, "restore", &location, &cluster).args(flags));
             assert_eq!(rolled_back.is_ok(), is_adopted, "{rolled_back:?}");
             let report = althing(

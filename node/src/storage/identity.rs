@@ -139,7 +139,7 @@ impl Claim {
             None => (MemberId(draw()?.max(1)), None),
         };
         let identity = Identity {
-            format: stored_format(&dir).unwrap_or(PREVIOUS_FORMAT_VERSION),
+            format: stored_format(&dir.join(IDENTITY_FILE)).unwrap_or(PREVIOUS_FORMAT_VERSION),
             dir,
             name,
             member,
@@ -370,8 +370,8 @@ struct Numbered {
     format_version: u32,
 }
 
-fn stored_format(dir: &Path) -> Option<u32> {
-    let numbered: Numbered = serde_json::from_slice(&fs::read(dir.join(IDENTITY_FILE)).ok()?).ok()?;
+fn stored_format(path: &Path) -> Option<u32> {
+    let numbered: Numbered = serde_json::from_slice(&fs::read(path).ok()?).ok()?;
     Some(numbered.format_version)
 }
 
@@ -436,7 +436,9 @@ pub fn restore(dir: &Path, given: &Given, members: &[(MemberId, String)]) -> Res
         Ok(bytes) => parse(&copy, &bytes).ok(),
         Err(_) => None,
     };
-    let stored = whose(copy, given, members).map_err(IdentityError::NotProven)?;
+    let format = copy.as_ref().and_then(|_| stored_format(&dir.join(IDENTITY_COPY)));
+    let mut stored = whose(copy, given, members).map_err(IdentityError::NotProven)?;
+    stored.format_version = format.unwrap_or(stored.format_version);
     store(&dir.join(IDENTITY_FILE), &stored)?;
     Ok(stored)
 }

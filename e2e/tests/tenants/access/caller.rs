@@ -9,7 +9,6 @@ use althing_proto::etcdserverpb::kv_client::KvClient;
 use althing_proto::etcdserverpb::request_op::Request;
 use althing_proto::etcdserverpb::response_op::Response;
 use althing_proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
-use althing_shard::frame::{Frame, HEADER_BYTES, Hello, PROTOCOL_VERSION, Purpose};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -21,6 +20,7 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 const OWNER_KEY: &str = "owner";
 const LIMIT: Duration = Duration::from_secs(10);
 const PEER_PORT: u16 = 2380;
+const FRAME_HEADER_BYTES: usize = 9;
 
 /// A certificate and its key, as PEM.
 pub(super) type KeyPair = (String, String);
@@ -112,18 +112,13 @@ impl Caller {
 
     /// Whether the peer port responds to a question for its member.
     pub(super) fn is_heard_as_peer(&self, to: &Address<'_>) -> bool {
-        let nobody = || "0000000000000000".parse().unwrap();
-        let hello = Frame::Hello(Hello {
-            version: PROTOCOL_VERSION,
-            cluster: 0,
-            from: nobody(),
-            to: nobody(),
-            address: String::new(),
-            purpose: Purpose::Snapshot,
-        });
-        let stream = self.send(&Address { port: PEER_PORT, ..*to }, &hello.encode());
+        // A hello: its kind and version, three ids of 0, its purpose, and an empty address.
+        let content = [&[1, 2, 0][..], &[0; 24], &[1], &[0; 4]].concat();
+        let header = [u32::try_from(content.len() - 1).unwrap(), crc32c::crc32c(&content)];
+        let hello = [header.map(u32::to_le_bytes).concat(), content].concat();
+        let stream = self.send(&Address { port: PEER_PORT, ..*to }, &hello);
         // An alert of TLS is shorter.
-        stream.is_some_and(|mut stream| stream.read_exact(&mut [0; HEADER_BYTES]).is_ok())
+        stream.is_some_and(|mut stream| stream.read_exact(&mut [0; FRAME_HEADER_BYTES]).is_ok())
     }
 
     /// The owner that the JSON gateway tells.
