@@ -16,7 +16,6 @@ pub(crate) use start_options::StartOptions;
 
 use crate::admin;
 use crate::client::endpoints::Endpoints;
-use crate::client::keyspace_names::MetaKeyspaceNames;
 use crate::client::port::ClientPort;
 use crate::client::readiness::ReadinessProbe;
 use crate::client::{balancer, withdrawal};
@@ -43,6 +42,7 @@ use crate::replica::{ReplicaThreads, Replicas, stall_watch};
 use crate::runtime::{Tasks, Workers, threads_wanted};
 use crate::service::invitations::Invitations;
 use crate::service::keyspace::RoutedKeyspace;
+use crate::service::keyspace_names::MetaKeyspaceNames;
 use crate::service::local_member::LocalMember;
 use crate::service::quota;
 use crate::service::root_user::RootPassword;

@@ -3,7 +3,6 @@
 pub(crate) mod balancer;
 pub(crate) mod connections;
 pub(crate) mod endpoints;
-pub(crate) mod keyspace_names;
 pub(crate) mod port;
 pub(crate) mod readiness;
 mod scheduler;

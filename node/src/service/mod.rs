@@ -3,6 +3,7 @@
 pub(crate) mod connection_report;
 pub(crate) mod invitations;
 pub(crate) mod keyspace;
+pub(crate) mod keyspace_names;
 pub(crate) mod local_member;
 pub(crate) mod quota;
 pub(crate) mod root_user;
