@@ -24,7 +24,7 @@ fn declare(harness: &Harness, field: &str, value: Value) {
 /// A field of `spec`, an edit of it, and whether the cluster is so.
 type Edit = (&'static str, Value, fn(&Harness) -> bool);
 
-fn edits() -> [Edit; 15] {
+fn edits() -> [Edit; 16] {
     [
         ("version", json!("0.1.1"), |now| {
             now.images().iter().all(|image| image.ends_with(":0.1.1"))
@@ -50,6 +50,10 @@ fn edits() -> [Edit; 15] {
         ("tls", json!({"mode": "Auto", "hosts": ["orders.example.com"]}), |now| {
             let files = entries(&now.object("secrets", "orders-members"));
             has_name(&files["orders-0.crt"], "orders.example.com")
+        }),
+        ("hostNames", json!(["etcd.example.com"]), |now| {
+            let variables = now.object("pods", "orders-0")["spec"]["containers"][0]["env"].to_string();
+            has_restarted(now, "spec.hostNames") && variables.contains("etcd.example.com")
         }),
         ("storage", json!({"size": "2Gi"}), |now| {
             let claim = now.object("persistentvolumeclaims", "data-orders-0");
