@@ -4,8 +4,9 @@ use super::shares::{loud_and_quiet, neighbour_is_served};
 use crate::keyspaces::{channel, put};
 use crate::support::{Node, PATIENCE, eventually, http2};
 use althing_admin::KeyspaceLimits;
-use althing_api::pb::etcdserverpb::RangeRequest;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
+use althing_api::pb::etcdserverpb::lease_client::LeaseClient;
+use althing_api::pb::etcdserverpb::{LeaseLeasesRequest, RangeRequest};
 use prost::Message;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -47,6 +48,7 @@ async fn a_call_counts_for_its_tenant_until_its_response_is_sent() {
     let node = &cluster.nodes[0];
     fill(node).await;
     let loud = KvClient::new(channel(node, 2379, "loud").await);
+    let leases = LeaseClient::new(channel(node, 2379, "loud").await);
     let read = async || {
         let read = loud.clone().range(range()).await;
         read.map(drop).map_err(|status| status.message().to_owned())
@@ -63,6 +65,8 @@ async fn a_call_counts_for_its_tenant_until_its_response_is_sent() {
             socket.write_all(&calls(0, "POST", path, &body, 200)).await.unwrap();
             sockets.push(socket);
             let _ = read().await;
+            // These calls queue at the lessor, where a read does not wait for them.
+            let _ = leases.clone().lease_leases(LeaseLeasesRequest {}).await;
         }
         eventually(path, async || match read().await {
             Err(refusal) if refusal == "etcdserver: too many requests" => Ok(()),
