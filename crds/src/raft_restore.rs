@@ -97,6 +97,9 @@ pub struct RaftRestoreSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub prefix: Option<String>,
+    /// States that all keys with the prefix are meant, although it ends inside a name, as /shop does in /shop-config.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub owns_prefix: bool,
     /// States that the keys need no login here, although they may have needed one and the backup lacks its users.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_login_needed: bool,

@@ -440,6 +440,22 @@ async fn a_restore_and_a_rollback_keep_the_users_of_their_target() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restore_takes_no_neighbour_whose_name_begins_with_the_prefix() {
+    let cluster = Cluster::bootstrap(&Build::Current);
+    let cli = Cli::of(&cluster);
+    for key in ["/shop/key", "/shop-staging/key"] {
+        cluster.client(0, DEFAULT).put(key, "").await.unwrap();
+    }
+    cli.succeeds(BACK_UP);
+    let restore = "restore all --name=default --prefix=/shop";
+    cli.is_refused(&format!("{restore} --keyspace=blue"), "/shop-staging/key");
+    cli.succeeds(&format!("{restore}/ --keyspace=blue"));
+    assert_eq!(names(&cluster.client(0, "blue")).await, "/shop/key");
+    cli.succeeds(&format!("{restore} --owns-prefix --keyspace=both"));
+    assert_eq!(names(&cluster.client(0, "both")).await, "/shop-staging/key /shop/key");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rollback_revives_no_user_and_takes_saved_ones_only_to_close_an_open_keyspace() {
     let cluster = Cluster::bootstrap(&Build::Current);
     let (cli, client) = (Cli::of(&cluster), create_blue(&cluster, "good").await);

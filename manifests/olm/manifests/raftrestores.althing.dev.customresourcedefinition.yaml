@@ -92,6 +92,11 @@ spec:
                   States that the keys need no login here, although they may have needed one and
                   the backup lacks its users.
                 type: boolean
+              ownsPrefix:
+                description: >-
+                  States that all keys with the prefix are meant, although it ends inside a name,
+                  as /shop does in /shop-config.
+                type: boolean
               podTemplate:
                 description: Changes to the pods of the Jobs.
                 nullable: true

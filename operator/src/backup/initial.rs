@@ -63,6 +63,7 @@ fn spec(source: &RestoreSource, cluster: &RaftCluster, keyspace: &str) -> RaftRe
         time: source.time.clone(),
         history: source.history.clone(),
         prefix: None,
+        owns_prefix: false,
         test: false,
         no_login_needed: source.no_login_needed,
         replace: None,

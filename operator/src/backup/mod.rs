@@ -194,6 +194,7 @@ impl Run for RaftRestore {
             point: flags
                 .filter_map(|(flag, value)| Some(format!("--{flag}={}", value.as_ref()?)))
                 .chain(replace.filter(|replace| replace.force).map(|_| "--force".to_owned()))
+                .chain((spec.owns_prefix && spec.prefix.is_some()).then(|| "--owns-prefix".to_owned()))
                 .chain(spec.no_login_needed.then(|| "--no-login-needed".to_owned()))
                 .collect(),
         }

@@ -473,6 +473,7 @@ fn test(raw: &RaftBackupSchedule, keyspace: &str, now: Duration) -> RaftRestore 
             time: None,
             history: None,
             prefix: None,
+            owns_prefix: false,
             test: true,
             no_login_needed: false,
             replace: None,

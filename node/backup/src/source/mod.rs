@@ -5,7 +5,7 @@ pub mod etcd;
 mod examination;
 pub mod fence;
 pub mod lease_keeper;
-mod prefix;
+pub(crate) mod prefix;
 mod preflight;
 pub mod snapshot;
 mod watch;

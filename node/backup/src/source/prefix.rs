@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 /// The empty one has all keys.
 #[derive(Clone, Debug, Default)]
-pub(super) struct KeyPrefix(pub(super) Bytes);
+pub(crate) struct KeyPrefix(pub(crate) Bytes);
 
 /// How a range of keys lies to a prefix.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,7 +26,7 @@ impl KeyPrefix {
     }
 
     /// Whether it ends inside a name, as `/shop` does, and not with a separator.
-    fn ends_in_name(&self) -> bool {
+    pub(crate) fn ends_in_name(&self) -> bool {
         let last = self.0.last();
         last.is_some_and(|last| last.is_ascii_alphanumeric() || !last.is_ascii())
     }
@@ -39,13 +39,13 @@ impl KeyPrefix {
     }
 
     /// Whether a key is in those ranges.
-    pub(super) fn is_neighbours(&self, key: &[u8]) -> bool {
+    pub(crate) fn is_neighbours(&self, key: &[u8]) -> bool {
         let next = key.strip_prefix(&self.0[..]).and_then(<[u8]>::first);
         self.ends_in_name() && next.is_some_and(|next| *next != b'/')
     }
 
     /// The refusal for `what` is in those ranges, with the way on.
-    pub(super) fn takes_neighbour(&self, what: &str) -> String {
+    pub(crate) fn takes_neighbour(&self, what: &str) -> String {
         format!(
             "the prefix \"{0}\" also takes {what}, which may be a neighbour's\n  \
              end it with its separator, as \"{0}/\". If all that begins so is this tenant's, say that: --owns-prefix, or the field ownsPrefix",

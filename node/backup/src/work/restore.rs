@@ -7,6 +7,7 @@ use crate::format::{Key, decode_object, decode_users};
 use crate::history::Histories;
 use crate::manifest::{Content, Manifest, ObjectRecord};
 use crate::source::ENDED_TTL;
+use crate::source::prefix::KeyPrefix;
 use crate::storage::Storage;
 use crate::{BackupError, LeaseId, LeaseRow, LoadBatch, LoginNeed, Revision, Target, Users, checkpoints};
 use althing_kv::load::revision_after;
@@ -79,6 +80,8 @@ pub struct RestoreOptions<'a> {
     /// Loads only the keys and leases that are left at the end, and has the target verify them. Otherwise every change is read
     /// once, and loaded. A resumed restore must do as the interrupted one did.
     pub skips_history: bool,
+    /// Whether all keys with the prefix are meant, even if it ends inside a name.
+    pub owns_prefix: bool,
 }
 
 /// The backups that a restore may use.
@@ -168,13 +171,35 @@ impl Restore<'_> {
     /// whether its keys needed a login.
     ///
     /// # Errors
-    /// As [`Self::run_with`], but for those of keys and of the keyspace.
+    /// As [`Self::run_with`], but for those of keys and of the keyspace. `Unfit` if the prefix reaches into a neighbour's keys.
     pub async fn find(&self, point: Point, options: RestoreOptions<'_>) -> Result<(String, LoginNeed), BackupError> {
         let manifests = self.choose_whole(point, None, options).await?.manifests;
         let point = checkpoints::resolve(self.storage, &manifests, point).await?;
         let plan = plan_with_key(&manifests, point, self.key.map(Key::encryption).as_ref())?;
         let need = LoginNeed::of(self.users(&plan).await?.as_ref());
+        if !options.owns_prefix {
+            self.check_prefix(&plan).await?;
+        }
         Ok((plan.full.cluster.clone(), need))
+    }
+
+    /// Reads all objects if the prefix ends inside a name, so that a refusal leaves nothing half loaded.
+    async fn check_prefix(&self, plan: &RestorePlan<'_>) -> Result<(), BackupError> {
+        let prefix = KeyPrefix(self.prefix.clone());
+        let parts = [plan.full].into_iter().chain(plan.segments.iter().copied());
+        for part in parts.filter(|_| prefix.ends_in_name()) {
+            for object in &part.objects {
+                let changes = self.read(part, object).await?.changes;
+                let mut restored = changes.iter().filter(|change| change.revision() <= plan.through);
+                if let Some(found) = restored.find(|change| prefix.is_neighbours(change.key())) {
+                    return Err(BackupError::Unfit {
+                        from: format!("the backup of {}", self.keyspace),
+                        why: prefix.takes_neighbour(&format!("the key \"{}\"", found.key().escape_ascii())),
+                    });
+                }
+            }
+        }
+        Ok(())
     }
 
     async fn users(&self, plan: &RestorePlan<'_>) -> Result<Option<Users>, BackupError> {

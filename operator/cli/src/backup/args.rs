@@ -190,6 +190,9 @@ pub(crate) struct Restore {
     /// Restore only keys with this prefix
     #[arg(long, value_name = "PREFIX", default_value = "", hide_default_value = true)]
     pub(crate) prefix: String,
+    /// State that all keys with the prefix are meant, although it ends inside a name, as /shop does in /shop-config
+    #[arg(long, requires = "prefix")]
+    pub(crate) owns_prefix: bool,
     /// Output format
     #[arg(long, short, value_enum, default_value_t = Output::Table)]
     pub(crate) output: Output,

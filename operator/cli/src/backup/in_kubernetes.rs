@@ -253,6 +253,7 @@ async fn restore(args: &Restore, kubernetes: &Kubernetes) -> Result<(), Error> {
         time: args.time.clone(),
         history: args.history.clone(),
         prefix: Some(args.prefix.clone()).filter(|prefix| !prefix.is_empty()),
+        owns_prefix: args.owns_prefix,
         test: false,
         no_login_needed: args.no_login_needed,
     };

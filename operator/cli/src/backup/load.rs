@@ -101,6 +101,7 @@ impl RestoreRun<'_> {
         let mut options = RestoreOptions::default();
         (options.history, options.own_cluster, options.clusters) =
             (history, Some(list.cluster.as_str()), Some(&clusters));
+        options.owns_prefix = args.owns_prefix;
         let is_staged = destination::is_staged(list, keyspace);
         let (found, need) = match reader.find(point, options).await {
             // Its first run was checked, and its note chooses the backups.
