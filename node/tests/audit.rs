@@ -172,7 +172,7 @@ async fn loads_and_deletions_leave_a_line_and_so_does_the_end_of_a_grace_period(
         admin ok by - at 127.: POST /v1/loads/ID/end
         admin ok by - at 127.: POST /v1/loads/ID/freeze
         load.finish ok by - at 127.: POST /v1/loads/ID/swap
-        tenant.delete ok by - at 127.: PUT /v1/tenants/UID/deletion
+        tenant.delete ok by - at 127.: PUT /v1/tenants/UID/deletion graceSeconds=5
         tenant.purge ok by - at -: UID
     "]]
     .assert_eq(&decided);

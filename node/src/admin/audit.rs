@@ -63,9 +63,11 @@ fn keyspace_of(map: TenantMap<'_>, route: &str, parameter: &str, value: &str) ->
     }
 }
 
-#[derive(Deserialize)]
-struct KeyspaceField {
-    keyspace: String,
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct AuditedFields {
+    keyspace: Option<String>,
+    grace_seconds: Option<u64>,
 }
 
 /// Keeps a copy of what the handler reads of a body. So the handler's limit bounds it, and nothing is read for a caller who is refused.
@@ -93,7 +95,7 @@ pub(super) async fn record(
         address: Some(caller.address),
     };
     let line = format!("{} {}", request.method(), request.uri().path());
-    let mut record = AuditRecord::of_cluster(action, caller.clone()).about(line);
+    let mut record = AuditRecord::of_cluster(action, caller.clone()).about(&line);
     // Before the request, which may take the name away.
     if let Ok(parameters) = request.extract_parts::<RawPathParams>().await
         && let Some((name, value)) = parameters.iter().next()
@@ -103,13 +105,17 @@ pub(super) async fn record(
         record.set_keyspace(&keyspace);
     }
     let body = Arc::default();
-    if [LOADS_PATH, ORDERS_PATH].contains(&route.as_str()) {
+    if [LOADS_PATH, ORDERS_PATH, DELETION_PATH].contains(&route.as_str()) {
         request = copying(request, &body);
     }
     let response = CALLER.scope(caller, next.run(request)).await;
-    if let Ok(KeyspaceField { keyspace }) = serde_json::from_slice(&body.lock().unwrap_or_else(PoisonError::into_inner))
-    {
+    let fields: AuditedFields =
+        serde_json::from_slice(&body.lock().unwrap_or_else(PoisonError::into_inner)).unwrap_or_default();
+    if let Some(keyspace) = fields.keyspace.filter(|_| route.as_str() != DELETION_PATH) {
         record.set_keyspace(&keyspace);
+    }
+    if let Some(seconds) = fields.grace_seconds {
+        record = record.about(format_args!("{line} graceSeconds={seconds}"));
     }
     let status = response.status();
     match status {

@@ -96,7 +96,11 @@ impl Acceptor {
         tracing::info!(%addr, callers = ?caller, speaks, "listens");
         Ok(Self {
             listener,
-            log: Arc::new(PortLog::new(addr.clone(), caller)),
+            log: Arc::new(PortLog::new(
+                addr.clone(),
+                caller,
+                tls.as_ref().and_then(PortTls::keyspace),
+            )),
             addr,
             caller,
             tls,

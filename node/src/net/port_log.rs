@@ -5,8 +5,9 @@
 use crate::config::listen_address::ListenAddress;
 use crate::net::socket::Socket;
 use crate::net::socket_options::Caller;
+use althing_api::audit::{AuditCaller, AuditOutcome, AuditRecord};
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -39,6 +40,8 @@ fn are_etcds(bytes: &[u8]) -> bool {
 pub(crate) struct PortLog {
     port: ListenAddress,
     callers: Caller,
+    /// The only one that it serves.
+    keyspace: Option<Arc<str>>,
     told: Mutex<Told>,
 }
 
@@ -63,10 +66,11 @@ impl Told {
 
 impl PortLog {
     /// Of a port that has told nothing.
-    pub(super) fn new(port: ListenAddress, callers: Caller) -> Self {
+    pub(super) fn new(port: ListenAddress, callers: Caller, keyspace: Option<Arc<str>>) -> Self {
         Self {
             port,
             callers,
+            keyspace,
             told: Mutex::default(),
         }
     }
@@ -85,6 +89,19 @@ impl PortLog {
         } else {
             tracing::debug!(port = %self.port, from, reason, "rejected connection on {endpoint} endpoint");
         }
+    }
+
+    /// The handshake has refused a caller's certificate, which is a failed login. Its name is not verified, so the line has none.
+    pub(super) fn refused_certificate(&self, caller: &Socket, reason: &str) {
+        let caller = AuditCaller {
+            address: caller.peer_addr().map(|from| from.ip()),
+            ..AuditCaller::default()
+        };
+        let mut record = AuditRecord::of_cluster("login", caller).about(&self.port);
+        if let Some(keyspace) = &self.keyspace {
+            record.set_keyspace(keyspace);
+        }
+        record.end(AuditOutcome::Denied, Some(reason));
     }
 
     /// Looks at the first bytes that came in at a port of plain text.

@@ -216,6 +216,16 @@ async fn certificates_of_a_keyspaces_own_authority_open_its_port_and_nothing_els
         let found = answer.strip_prefix("HTTP/1.1 ").unwrap_or_default();
         assert_eq!(found.get(..3).unwrap_or_default(), status, "{user} at {port}: {answer}");
     }
+    eventually(
+        "the audit log has a certificate that the handshake has refused",
+        || async {
+            let log = member.log();
+            let words = ["audit", "login", "denied", "blue", "address", ":2479"];
+            let is_found = log.lines().any(|line| words.iter().all(|word| line.contains(word)));
+            is_found.then_some(()).ok_or(log)
+        },
+    )
+    .await;
     let posing = Client::new(&[&ours], Some(&theirs.member(host)));
     let reply = match posing.connect(host, PEERS, b"althing-peer").await {
         Ok(mut socket) => greet(&mut socket).await,

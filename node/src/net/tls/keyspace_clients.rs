@@ -26,7 +26,7 @@ const FIELD: &str = "clientAuthorities";
 
 /// The clients of one keyspace, as its port tells them from others.
 pub(crate) struct KeyspaceClients {
-    keyspace: Arc<str>,
+    pub(super) keyspace: Arc<str>,
     own: Latest<Own>,
     admits_cluster_clients: AtomicBool,
 }

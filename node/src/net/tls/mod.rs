@@ -59,6 +59,14 @@ pub(crate) enum PortTls {
 }
 
 impl PortTls {
+    /// The only keyspace that the port serves.
+    pub(super) fn keyspace(&self) -> Option<Arc<str>> {
+        match self {
+            Self::Keyspace(_, _, clients) => Some(Arc::clone(&clients.keyspace)),
+            Self::Clients(..) | Self::Metrics(_) | Self::Peers(_) | Self::Admin(_) => None,
+        }
+    }
+
     /// The same for the port of one keyspace, if this is a port for clients.
     pub(crate) fn for_keyspace(&self, clients: Arc<KeyspaceClients>) -> Self {
         match self {

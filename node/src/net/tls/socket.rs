@@ -240,6 +240,9 @@ impl TlsSocket {
             return;
         }
         let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+        if let Some(cause @ rustls::Error::InvalidCertificate(_)) = cause {
+            port.refused_certificate(&self.socket, &althing_tls::explain(cause));
+        }
         if matches!(cause, Some(rustls::Error::InvalidMessage(_))) {
             port.refused(&self.socket, PLAIN_TEXT);
         } else {
