@@ -440,13 +440,20 @@ async fn a_restore_and_a_rollback_keep_the_users_of_their_target() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restore_takes_no_neighbour_whose_name_begins_with_the_prefix() {
+async fn a_restore_refuses_a_prefix_that_has_no_key_or_a_neighbours() {
     let cluster = Cluster::bootstrap(&Build::Current);
     let cli = Cli::of(&cluster);
     for key in ["/shop/key", "/shop-staging/key"] {
         cluster.client(0, DEFAULT).put(key, "").await.unwrap();
     }
     cli.succeeds(BACK_UP);
+    let new = Cluster::bootstrap(&Build::Current);
+    let into_new = Cli {
+        directory: cluster.directory(),
+        ..Cli::of(&new)
+    };
+    into_new.is_refused("restore all --prefix=/shpo/", "check the prefix");
+    into_new.succeeds("restore all --prefix=/shop/");
     let restore = "restore all --name=default --prefix=/shop";
     cli.is_refused(&format!("{restore} --keyspace=blue"), "/shop-staging/key");
     cli.succeeds(&format!("{restore}/ --keyspace=blue"));
@@ -478,6 +485,24 @@ async fn a_rollback_revives_no_user_and_takes_saved_ones_only_to_close_an_open_k
     as_root("restore all --replace=second");
     client.put("anonymous", "").await.unwrap_err();
     assert_eq!(client.login(ROOT).await.users().await, saved);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revision_between_auth_enable_and_the_next_backup_is_not_restored_for_everybody() {
+    let cluster = Cluster::bootstrap(&Build::Current);
+    let (cli, client) = (Cli::of(&cluster), create_blue(&cluster, "public").await);
+    cli.succeeds("backup all --keyspace=blue");
+    client.write_users().await;
+    client.enable_auth().await;
+    let root = client.login(ROOT).await;
+    for key in ["secret", "later"] {
+        root.put(key, "").await.unwrap();
+    }
+    cli.succeeds(&format!("backup all --keyspace=blue --changes --user={ROOT}:{ROOT}"));
+    let restore = "restore all --name=blue";
+    cli.is_refused(&format!("{restore} --keyspace=copy --revision=3"), "needed a login");
+    cli.succeeds(&format!("{restore} --keyspace=copy --revision=2"));
+    assert_eq!(names(&cluster.client(0, "copy")).await, "public");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -22,7 +22,7 @@ pub const BODY_BYTES_MAX: usize = 8 << 20;
 /// Most bytes of the users' body. Those of a keyspace take ten million, if their names are as long as they may be.
 pub const USERS_BYTES_MAX: usize = 16 << 20;
 /// Why keys that needed a login are refused, with the ways on.
-pub const OPEN_KEYSPACE: &str = "the keys needed a login, their users do not come along, and this keyspace needs neither a login nor a \
+pub const OPEN_KEYSPACE: &str = "the keys needed a login or may have, their users do not come along, and this keyspace needs neither a login nor a \
     certificate of its own\n  first add its users and run `etcdctl auth enable` there, or load a snapshot file or a backup that has them. \
     If the keys need no login here, say that: --no-login-needed, or the field noLoginNeeded";
 

@@ -416,7 +416,7 @@ impl<'a> History<'a> {
 
 /// When the last revision of a backup was the newest one. A manifest without a mark, which no version writes, counts as
 /// new: nothing is deleted for it.
-fn made(manifest: &Manifest) -> u64 {
+pub(crate) fn made(manifest: &Manifest) -> u64 {
     manifest.marks.last().map_or(u64::MAX, |mark| mark.time)
 }
 

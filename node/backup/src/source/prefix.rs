@@ -48,7 +48,7 @@ impl KeyPrefix {
     pub(crate) fn takes_neighbour(&self, what: &str) -> String {
         format!(
             "the prefix \"{0}\" also takes {what}, which may be a neighbour's\n  \
-             end it with its separator, as \"{0}/\". If all that begins so is this tenant's, say that: --owns-prefix, or the field ownsPrefix",
+             end it with the separator that its keys have, such as \"{0}/\". If all that begins so is this tenant's, say that: --owns-prefix, or the field ownsPrefix",
             self.0.escape_ascii()
         )
     }

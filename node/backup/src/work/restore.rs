@@ -2,7 +2,7 @@
 
 use super::survivors::Survivors;
 use super::{Clients, Progress, Report, load, load_users};
-use crate::catalog::{Point, RestorePlan, check_no_gap, plan_restore, plan_with_key};
+use crate::catalog::{Point, RestorePlan, check_no_gap, made, plan_restore, plan_with_key};
 use crate::format::{Key, decode_object, decode_users};
 use crate::history::Histories;
 use crate::manifest::{Content, Manifest, ObjectRecord};
@@ -171,35 +171,62 @@ impl Restore<'_> {
     /// whether its keys needed a login.
     ///
     /// # Errors
-    /// As [`Self::run_with`], but for those of keys and of the keyspace. `Unfit` if the prefix reaches into a neighbour's keys.
+    /// As [`Self::run_with`], but for those of keys and of the keyspace. `Unfit` if no key has the prefix, or a neighbour's has.
     pub async fn find(&self, point: Point, options: RestoreOptions<'_>) -> Result<(String, LoginNeed), BackupError> {
         let manifests = self.choose_whole(point, None, options).await?.manifests;
         let point = checkpoints::resolve(self.storage, &manifests, point).await?;
         let plan = plan_with_key(&manifests, point, self.key.map(Key::encryption).as_ref())?;
-        let need = LoginNeed::of(self.users(&plan).await?.as_ref());
-        if !options.owns_prefix {
-            self.check_prefix(&plan).await?;
+        let mut need = LoginNeed::of(self.users(&plan).await?.as_ref());
+        if need == LoginNeed::Open && self.may_be_after_auth_enable(&manifests, &plan).await {
+            need = LoginNeed::WithoutUsers;
         }
+        self.check_prefix(&plan, options.owns_prefix).await?;
         Ok((plan.full.cluster.clone(), need))
     }
 
-    /// Reads all objects if the prefix ends inside a name, so that a refusal leaves nothing half loaded.
-    async fn check_prefix(&self, plan: &RestorePlan<'_>) -> Result<(), BackupError> {
+    /// Users change without a revision, and are saved afterwards. So the next ones may have been in force at this point already.
+    async fn may_be_after_auth_enable(&self, manifests: &[Manifest], plan: &RestorePlan<'_>) -> bool {
+        let Some((saved, own)) = plan.users.filter(|(saved, _)| saved.content.through() < plan.through) else {
+            return false;
+        };
+        let later = manifests
+            .iter()
+            .filter(|later| later.content.through() > saved.content.through());
+        let later = later.filter_map(|later| Some((later, later.users.as_ref()?)));
+        let Some((part, next)) = later.min_by_key(|(later, _)| (later.content.through(), made(later))) else {
+            return false;
+        };
+        let bytes = self.storage.read(&path(part, next)).await;
+        let users = bytes.and_then(|bytes| decode_users(&part.folder(), next, bytes, self.key));
+        // Those of another key, or damaged ones, count as the same if they are as long.
+        users.map_or(next.bytes != own.bytes, |users| users.needs_login())
+    }
+
+    /// Reads the objects before the load does, so that a refusal leaves nothing half loaded.
+    async fn check_prefix(&self, plan: &RestorePlan<'_>, owns_prefix: bool) -> Result<(), BackupError> {
         let prefix = KeyPrefix(self.prefix.clone());
+        let may_take_neighbour = prefix.ends_in_name() && !owns_prefix;
+        let unfit = |why| BackupError::Unfit {
+            from: format!("the backup of {}", self.keyspace),
+            why,
+        };
         let parts = [plan.full].into_iter().chain(plan.segments.iter().copied());
-        for part in parts.filter(|_| prefix.ends_in_name()) {
-            for object in &part.objects {
-                let changes = self.read(part, object).await?.changes;
-                let mut restored = changes.iter().filter(|change| change.revision() <= plan.through);
-                if let Some(found) = restored.find(|change| prefix.is_neighbours(change.key())) {
-                    return Err(BackupError::Unfit {
-                        from: format!("the backup of {}", self.keyspace),
-                        why: prefix.takes_neighbour(&format!("the key \"{}\"", found.key().escape_ascii())),
-                    });
+        let mut has_key = prefix.0.is_empty();
+        for (part, object) in parts.flat_map(|part| part.objects.iter().map(move |object| (part, object))) {
+            if has_key && !may_take_neighbour {
+                break;
+            }
+            let changes = self.read(part, object).await?.changes;
+            for change in changes.iter().filter(|change| change.revision() <= plan.through) {
+                has_key |= change.key().starts_with(&prefix.0);
+                if may_take_neighbour && prefix.is_neighbours(change.key()) {
+                    let key = format!("the key \"{}\"", change.key().escape_ascii());
+                    return Err(unfit(prefix.takes_neighbour(&key)));
                 }
             }
         }
-        Ok(())
+        let none = || format!("no key begins with \"{}\"; check the prefix", prefix.0.escape_ascii());
+        has_key.then_some(()).ok_or_else(|| unfit(none()))
     }
 
     async fn users(&self, plan: &RestorePlan<'_>) -> Result<Option<Users>, BackupError> {
