@@ -233,7 +233,7 @@ pub(crate) enum Error {
     },
     /// The cluster does not serve the keyspace.
     #[error(
-        "{cluster} has no keyspace {keyspace}\n  `althing get keyspaces` lists what is there; a ShardLayout makes another one (docs/operate/layouts.md)"
+        "{cluster} has no keyspace {keyspace}\n  `althing get keyspaces` lists the layouts, and `althing why` says what one waits for (docs/operate/layouts.md)"
     )]
     NoKeyspace { cluster: String, keyspace: String },
     /// Nothing but a host name leads to the keyspace, and no port that could be forwarded.

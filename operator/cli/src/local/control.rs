@@ -131,7 +131,7 @@ async fn delete_layout(State(hub): State<Arc<Hub>>, UrlPath((namespace, name)): 
             "shardlayout/{name} deleted; the keyspace and its data stay with the cluster"
         )])),
         Ok(Some(DeletionPolicy::Delete)) => said(Ok(vec![format!(
-            "shardlayout/{name} is being deleted, with its keyspace and the data in it, unless that has moved to another cluster"
+            "shardlayout/{name} is being deleted with its keyspace, unless that has moved to another cluster; `althing tenants` shows until when spec.tenantUID brings it back"
         )])),
         Err(error) => said(Err(error)),
     }
