@@ -112,6 +112,7 @@ fn seen(mut keyspaces: Vec<KeyspaceStatus>, operations: Vec<OperationStatus>) ->
         finalizer: false,
         access: None,
         client_authorities: Ok(None),
+        has_former_secrets: false,
         told_hours: None,
         layout: Seen::Layout(LayoutStatus {
             version: 9,

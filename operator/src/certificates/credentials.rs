@@ -148,6 +148,12 @@ pub(crate) fn without_issuers(keyspace: &KeyspaceStatus) -> String {
     String::from_utf8_lossy(&to_pem(&authorities)).into_owned()
 }
 
+/// Whether a Secret has a certificate of the keyspace's own CAs, and its key.
+pub(crate) fn opens(secret: &Secret, keyspace: &KeyspaceStatus) -> bool {
+    let trusted = bundle(keyspace.client_authorities.as_deref().unwrap_or_default().as_bytes());
+    pair(secret, OWN).is_some_and(|pair| pair.fits() && signed(&pair.chain(), &trusted).is_some())
+}
+
 /// Whom credentials are for.
 pub(crate) struct Grantee<'a> {
     pub(crate) layout: &'a LayoutClaim,
@@ -164,16 +170,7 @@ impl Grantee<'_> {
     fn inherits(&self, secret: &Secret) -> Result<bool, Error> {
         match self.mark.heritage(&secret.metadata, self.layout) {
             Heritage::Own => Ok(true),
-            Heritage::Predecessor => {
-                let trusted = bundle(
-                    self.keyspace
-                        .client_authorities
-                        .as_deref()
-                        .unwrap_or_default()
-                        .as_bytes(),
-                );
-                Ok(pair(secret, OWN).is_some_and(|pair| signed(&pair.chain(), &trusted).is_some()))
-            }
+            Heritage::Predecessor => Ok(opens(secret, self.keyspace)),
             Heritage::OtherKeyspace => Err(Error::Stale(format!(
                 "Secret {} is another keyspace's",
                 secret.name_any()

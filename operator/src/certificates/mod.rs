@@ -42,7 +42,7 @@ use crate::outcome::Outcome;
 use crate::ownership::{Owner, is_cluster, owner};
 
 pub(crate) use self::credentials::{
-    Grantee, KeyspaceCredentials, authority_digests, keep_credentials, without_issuers,
+    Grantee, KeyspaceCredentials, authority_digests, keep_credentials, opens, without_issuers,
 };
 pub(crate) use self::issue::OPERATOR;
 pub(crate) use self::keyspaces::client_authorities;

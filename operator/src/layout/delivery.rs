@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use althing_admin::KeyspaceStatus;
 use althing_crds::{SecretDelivery, names};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
@@ -10,11 +11,40 @@ use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
+use crate::certificates;
 use crate::context::Context;
 use crate::error::Error;
 
 /// The annotation with the names of the entries that were delivered last. The Secret's other entries are its owner's.
 const ANNOTATION_DELIVERED: &str = "althing.dev/delivered-entries";
+
+/// `None` also without its consent, so that a layout cannot find out which Secrets another namespace has.
+async fn consenting(secrets: &Api<Secret>, from: &str, to: &SecretDelivery) -> Result<Option<Secret>, Error> {
+    let found = secrets.get_opt(&to.secret_name).await;
+    let found = found.map_err(Error::kube(format!("read Secret {}/{}", to.namespace, to.secret_name)))?;
+    let consents = |secret: &Secret| {
+        let layout = secret.annotations().get(names::ANNOTATION_ACCEPT_FROM);
+        layout.is_some_and(|layout| layout == from)
+    };
+    Ok(found.filter(consents))
+}
+
+/// Whether a Secret has a tenant's credentials already. A UID can be guessed, so it counts only without TLS.
+pub(super) async fn has_received(
+    context: &Context,
+    from: &str,
+    (tenant, keyspace): (&str, &KeyspaceStatus),
+    to: &SecretDelivery,
+) -> Result<bool, Error> {
+    let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &to.namespace);
+    Ok(consenting(&secrets, from, to).await?.is_some_and(|secret| {
+        let bound = secret.annotations().get(names::ANNOTATION_TENANT);
+        match keyspace.client_authorities {
+            Some(_) => certificates::opens(&secret, keyspace),
+            None => bound.is_some_and(|bound| bound == tenant),
+        }
+    }))
+}
 
 /// `from` is the layout, as `namespace/name`. The inner error says what a person has to do.
 pub(super) async fn deliver(
@@ -26,16 +56,7 @@ pub(super) async fn deliver(
 ) -> Result<Result<(), String>, Error> {
     let (namespace, name) = (&to.namespace, &to.secret_name);
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
-    let found = secrets.get_opt(name).await;
-    let found = found.map_err(Error::kube(format!("read Secret {namespace}/{name}")))?;
-    let consents = |secret: &Secret| {
-        secret
-            .annotations()
-            .get(names::ANNOTATION_ACCEPT_FROM)
-            .is_some_and(|layout| layout == from)
-    };
-    // The same words for both cases, so that a layout cannot find out which Secrets another namespace has.
-    let Some(found) = found.filter(consents) else {
+    let Some(found) = consenting(&secrets, from, to).await? else {
         return Ok(Err(format!(
             "spec.deliverTo needs a Secret {name} in namespace {namespace} with the annotation {}: {from}",
             names::ANNOTATION_ACCEPT_FROM

@@ -5,6 +5,7 @@
 //! layout do not depend on their number.
 
 mod act;
+mod adoption;
 mod cache;
 mod declared;
 mod delivery;
@@ -282,6 +283,7 @@ impl<'a> LayoutTurn<'a> {
             finalizer: raw.finalizers().iter().any(|name| name == names::FINALIZER_KEYSPACE),
             client_authorities: Ok(None),
             access: None,
+            has_former_secrets: false,
             told_hours: status.full_within_hours.map(i64::unsigned_abs),
             layout: snapshot.map_for(&layout.keyspace),
         };
@@ -386,6 +388,8 @@ impl<'a> LayoutTurn<'a> {
         is_cached: bool,
     ) -> Result<NextTurn, Error> {
         let context = self.context;
+        self.observed.has_former_secrets = self.has_former_secrets().await?;
+        let taken_port = self.disregard_taken_port();
         self.notice_revocation().await?;
         let unconfirmed = self.spread_revocation(record).await;
         let (mut credentials, mut trespass, mut unreadable_ca) = (None, None, None);
@@ -394,10 +398,14 @@ impl<'a> LayoutTurn<'a> {
             if has_service {
                 self.layout.port = self.layout.port.or_else(|| self.assign_port(shared));
             }
-            trespass = self.trespass();
+            trespass = taken_port.or_else(|| self.trespass());
         }
-        if is_in_charge && trespass.is_none() {
-            if !has_service && self.own_keyspace().is_some() {
+        let lacks_port = trespass
+            .as_ref()
+            .is_some_and(|one| one.reason == Reason::PortTaken.word());
+        let has_chosen = is_in_charge && (trespass.is_none() || (lacks_port && self.is_established()));
+        if has_chosen {
+            if !has_service && !lacks_port && self.own_keyspace().is_some() {
                 self.delete_service().await?;
             }
             // The Secret names the port.
@@ -446,6 +454,8 @@ impl<'a> LayoutTurn<'a> {
         }
         let refused = refused?;
         let obstacle = planned.obstacle.as_ref();
+        let is_blocked = refused.is_some() || obstacle.is_some();
+        let has_put_access = is_blocked && has_chosen && self.put_access_alone(record).await?;
         let is_held =
             obstacle.is_some_and(|one| Reason::includes(&[Reason::Paused, Reason::UpgradePending], one.reason));
         if self.layout.deleting && !is_held && refused.is_none() {
@@ -485,7 +495,7 @@ impl<'a> LayoutTurn<'a> {
                 .is_some_and(|revocation| !revocation.applied);
         Ok(if self.layout.deleting {
             NextTurn::Regular
-        } else if is_revoking || (has_steps && refused.is_none()) {
+        } else if is_revoking || has_put_access || (has_steps && refused.is_none()) {
             NextTurn::Soon
         } else {
             next_turn(&assessment, &self.observed)

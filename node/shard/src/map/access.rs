@@ -14,6 +14,9 @@ pub struct KeyspaceAccess {
     /// Who has been given its credentials; `None`: that is not recorded. Members only keep it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recipients: Option<Vec<String>>,
+    /// The UID of the object that has named them. Members only keep it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub declared_by: Option<String>,
 }
 
 /// Whether the cluster's clients may use a keyspace.

@@ -208,7 +208,8 @@ fn check_spec(spec: &KeyspaceSpec, partitioning: Partitioning) -> Result<(), Met
             ),
         ));
     }
-    let recipients = spec.access.iter().flat_map(|access| access.recipients.iter().flatten());
+    let recipients = spec.access.iter();
+    let recipients = recipients.flat_map(|access| access.recipients.iter().flatten().chain(&access.declared_by));
     if recipients.map(|name| name.len() + 1).sum::<usize>() > RECIPIENTS_BYTES_MAX {
         return Err(invalid(
             "access.recipients",

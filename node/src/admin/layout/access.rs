@@ -12,6 +12,7 @@ pub(in crate::admin) fn recorded(access: KeyspaceAccess) -> map::KeyspaceAccess 
         },
         own_authorities_only: access.own_authorities_only,
         recipients: access.recipients,
+        declared_by: access.declared_by,
     }
 }
 
@@ -24,5 +25,6 @@ pub(in crate::admin) fn shown(access: &map::KeyspaceAccess) -> KeyspaceAccess {
         },
         own_authorities_only: access.own_authorities_only,
         recipients: access.recipients.clone(),
+        declared_by: access.declared_by.clone(),
     }
 }

@@ -191,6 +191,7 @@ impl Round<'_> {
             // Members speak plain text here.
             client_authorities: Ok(None),
             access: None,
+            has_former_secrets: false,
             told_hours: before.full_within_hours.map(i64::unsigned_abs),
             layout: self.layout.clone(),
         };

@@ -616,17 +616,7 @@ fn clean(wanted: &Wanted, observed: &RunObserved, end: RunPlan) -> RunPlan {
 /// The keyspace as it is, but closed to clients.
 fn closed(present: &KeyspaceStatus) -> KeyspaceRequest {
     KeyspaceRequest {
-        shards: present.desired_shards,
-        max_shards: present.autoscales_to(),
-        replicas: present.replicas,
-        partitioning: Some(present.partitioning.clone()),
-        port: present.port,
-        quota_bytes: present.quota_bytes,
-        reads: None,
-        limits: present.limits,
         loading: true,
-        client_authorities: present.client_authorities.clone(),
-        access: None,
-        retention_seconds: present.retention.map(|retention| retention.seconds),
+        ..crate::layout::unchanged(present)
     }
 }

@@ -12,6 +12,8 @@ pub mod ownership;
 mod request;
 pub mod tenant;
 
+pub(crate) use request::unchanged;
+
 use crate::Reason;
 use althing_admin::{KeyspaceAccess, KeyspaceRequest, KeyspaceState, KeyspaceStatus, LayoutStatus};
 use althing_crds::names::DEFAULT_KEYSPACE;
@@ -39,6 +41,8 @@ pub struct LayoutObserved {
     pub client_authorities: Result<Option<String>, String>,
     /// Which other credentials shall open it; `None`: that stays as it is.
     pub access: Option<KeyspaceAccess>,
+    /// Whether all Secrets of `spec.deliverTo` were found to have the credentials of the keyspace's tenant.
+    pub has_former_secrets: bool,
     /// The hours within which the quota is used up, as the status tells them; `None`: it does not.
     pub told_hours: Option<u64>,
     /// The answer of the meta group's leader.

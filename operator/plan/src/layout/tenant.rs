@@ -134,7 +134,7 @@ impl<'a> Binding<'a> {
     /// To whom the named tenant was given, if this layout is new and has other recipients.
     fn other_recipients(&self) -> Option<String> {
         let keyspace = self.keyspace().filter(|_| self.tenants.is_closed_by_default())?;
-        access::other_recipients(self.layout, keyspace)
+        access::other_recipients(self.layout, keyspace, self.observed.has_former_secrets)
     }
 
     fn own(&self) -> Option<&'a TenantInfo> {

@@ -103,6 +103,52 @@ async fn a_retained_tenant_goes_to_other_recipients_only_by_its_uid_and_then_lea
 }
 
 #[tokio::test]
+async fn a_retained_tenant_does_not_go_to_a_new_secret_of_the_same_name() {
+    let mut harness = cluster(132, 1).await;
+    let mut spec = json!({"deliverTo": to(&harness, &["first"])});
+    apply(&mut harness, "blue", spec.clone()).await;
+    let tenant = uid(&harness, "blue");
+    delete(&mut harness, "blue").await;
+    // Its owner has guessed the annotation with the UID.
+    harness.edit("secrets", "first", |raw| raw["data"] = json!({}));
+    assert_eq!(apply(&mut harness, "blue", spec.clone()).await, "TenantDiffers");
+    assert_eq!(certificate(&harness, "first"), "");
+    delete(&mut harness, "blue").await;
+    spec["tenantUID"] = tenant;
+    assert_eq!(apply(&mut harness, "blue", spec).await, "AsDeclared");
+}
+
+#[tokio::test]
+async fn a_refused_edit_holds_no_withdrawal_back() {
+    let partitioned = json!({"hash": {"slots": 64}});
+    for (network, field, value, reason) in [
+        (133, "port", json!(2579), "PortTaken"),
+        (134, "partitioning", partitioned, "PartitioningDiffers"),
+    ] {
+        let mut harness = cluster(network, 1).await;
+        let [both, one] = [&["first", "second"][..], &["second"]].map(|secrets| to(&harness, secrets));
+        apply(&mut harness, "apple", json!({"port": 2579})).await;
+        let spec = json!({"service": {}, "port": 2479, "deliverTo": both, "admitClusterClients": true});
+        apply(&mut harness, "blue", spec).await;
+        let given = ["first", "second"].map(|secret| certificate(&harness, secret));
+        harness.edit("shardlayouts", "blue", |raw| {
+            (raw["spec"][field], raw["spec"]["deliverTo"]) = (value, one);
+            raw["spec"]["admitClusterClients"] = json!(false);
+        });
+        rounds(&mut harness, 4).await;
+        let status = harness.object("shardlayouts", "blue")["status"].to_string();
+        assert!(status.contains(reason), "{status}");
+        assert_eq!(
+            given.each_ref().map(|given| opens(&harness, "blue", given)),
+            [false, true]
+        );
+        assert_eq!(access(&harness, "blue").cluster_clients, ClusterClients::Refused);
+        assert_eq!(harness.group().layout.keyspaces["blue"].request.port, Some(2479));
+        assert_eq!(harness.group().rows.committed_revocations, 1);
+    }
+}
+
+#[tokio::test]
 async fn a_layout_with_only_a_port_has_a_ca_of_its_own_and_admits_the_clusters_clients_only_while_it_says_so() {
     let mut harness = cluster(116, 1).await;
     assert_eq!(apply(&mut harness, "green", json!({"port": 2579})).await, "AsDeclared");

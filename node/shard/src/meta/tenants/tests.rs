@@ -139,6 +139,7 @@ fn access_outlives_a_request_without_it_and_a_rollback_and_comes_along_with_a_ne
         cluster_clients: ClusterClients::Refused,
         own_authorities_only: true,
         recipients: Some(vec!["blue/etcd".to_owned()]),
+        declared_by: Some("7f3a".to_owned()),
     });
     let declared = KeyspaceSpec {
         access: access.clone(),
