@@ -34,10 +34,14 @@ fn host<'a>(cluster: &Cluster<'a>, name: &str) -> Cluster<'a> {
         "etcd",
         &format!("althing.dev/accept-from={}/{name}", cluster.namespace),
     ]);
+    apply(cluster, [delivered(cluster, name, &home)]);
+    home
+}
+
+fn delivered(cluster: &Cluster<'_>, name: &str, home: &Cluster<'_>) -> Value {
     let mut declared = layout(cluster, name);
     declared["spec"]["deliverTo"] = json!([{"namespace": home.namespace, "secretName": "etcd"}]);
-    apply(cluster, [declared]);
-    home
+    declared
 }
 
 pub(crate) fn address(cluster: &Cluster<'_>, layout: &str) -> String {
@@ -158,7 +162,7 @@ fn a_tenant_has_declared_users_and_a_certificate_that_is_revoked_alone() {
         "--cascade=foreground",
         "--timeout=120s",
     ]);
-    apply(&cluster, [layout(&cluster, "green")]);
+    apply(&cluster, [delivered(&cluster, "green", &homes[1])]);
     cluster.wait_layout("green", 1);
     assert_eq!(address(&cluster, "green"), green);
     put(&green, &of_green, &[]).unwrap();
