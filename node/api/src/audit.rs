@@ -88,6 +88,12 @@ impl AuditRecord {
         Self::new(action, LineKind::Cluster, caller)
     }
 
+    /// Of a certificate that a port's handshake has refused.
+    #[must_use]
+    pub fn of_handshake(caller: AuditCaller) -> Self {
+        Self::new("login", LineKind::Refusal, caller)
+    }
+
     fn new(action: &'static str, kind: LineKind, caller: AuditCaller) -> Self {
         Self {
             action,
@@ -157,4 +163,22 @@ impl Drop for AuditRecord {
 
 fn cut(text: &str) -> &str {
     &text[..text.floor_char_boundary(FIELD_BYTES_MAX)]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refused_handshakes_have_their_keyspaces_share_and_refused_admin_requests_one_for_all() {
+        let share = |mut record: AuditRecord| {
+            record.set_keyspace("blue");
+            let (keyspace, _) = record.source(AuditOutcome::Denied);
+            record.discard();
+            keyspace
+        };
+        let caller = AuditCaller::default;
+        assert_eq!(share(AuditRecord::of_handshake(caller())).as_deref(), Some("blue"));
+        assert_eq!(share(AuditRecord::of_cluster("tenant.delete", caller())), None);
+    }
 }

@@ -97,7 +97,7 @@ impl PortLog {
             address: caller.peer_addr().map(|from| from.ip()),
             ..AuditCaller::default()
         };
-        let mut record = AuditRecord::of_cluster("login", caller).about(&self.port);
+        let mut record = AuditRecord::of_handshake(caller).about(&self.port);
         if let Some(keyspace) = &self.keyspace {
             record.set_keyspace(keyspace);
         }
