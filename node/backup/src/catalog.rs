@@ -46,6 +46,14 @@ pub struct RestorePlan<'a> {
     pub users: Option<(&'a Manifest, &'a ObjectRecord)>,
 }
 
+impl<'a> RestorePlan<'a> {
+    /// The objects with keys, each with its backup, in the order in which they are loaded.
+    pub fn objects(&self) -> impl DoubleEndedIterator<Item = (&'a Manifest, &'a ObjectRecord)> {
+        let parts = [self.full].into_iter().chain(self.segments.iter().copied());
+        parts.flat_map(|part| part.objects.iter().map(move |object| (part, object)))
+    }
+}
+
 /// What is kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Retention {
@@ -195,9 +203,10 @@ fn users<'a>(
         is_near && (made(backup) <= until || std::ptr::eq(*backup, plan.full))
     });
     let saved = saved.filter_map(|backup| Some((backup, backup.users.as_ref()?)));
-    // A change of users comes after the full backup of the same second.
-    let is_full = |backup: &Manifest| matches!(backup.content, Content::Full { .. });
-    saved.max_by_key(|(backup, _)| (backup.content.through(), made(backup), !is_full(backup)))
+    // A change of users comes after the keys of the same second.
+    let has_only_users =
+        |backup: &Manifest| matches!(backup.content, Content::Changes { after, through } if after == through);
+    saved.max_by_key(|(backup, _)| (backup.content.through(), made(backup), has_only_users(backup)))
 }
 
 /// The backups of one keyspace that may be deleted at a time (seconds since 1970), in the order in which to delete

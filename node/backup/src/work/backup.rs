@@ -209,6 +209,7 @@ impl Backups<'_> {
         stream: &mut dyn ChangeStream,
     ) -> Result<Revision, BackupError> {
         stream.hurry();
+        let saved = self.saved_users(&stored.own).await?;
         while after < head.revision {
             let segment = self.gather(&mut *stream, after, End::Revision(head.revision)).await;
             let segment = match segment {
@@ -218,7 +219,7 @@ impl Backups<'_> {
                 segment => segment?,
             };
             let is_last = segment.through >= head.revision;
-            if let Some(written) = self.write_segment(head, after, segment).await? {
+            if let Some(written) = self.write_segment(head, after, segment, saved.as_ref()).await? {
                 after = written.content.through();
                 stored.add(written);
             }
@@ -226,7 +227,6 @@ impl Backups<'_> {
                 break;
             }
         }
-        let saved = self.saved_users(&stored.own).await?;
         self.save_users(head, after, saved).await?;
         Ok(after)
     }
@@ -317,7 +317,7 @@ impl Backups<'_> {
             }
             let end = End::Time(Instant::now() + rhythm.segment);
             let segment = self.gather(&mut *stream, after, end).await?;
-            let written = self.write_segment(&head, after, segment).await?;
+            let written = self.write_segment(&head, after, segment, saved.as_ref()).await?;
             let newest = written.as_ref().and_then(|written| written.marks.last().copied());
             tell(newest.unwrap_or(Mark {
                 time: (self.now)(),
@@ -536,13 +536,20 @@ impl Backups<'_> {
     }
 
     /// Writes a segment. `None`: nothing has changed, and the next one begins where the last one ended, so that there is no gap between
-    /// them.
+    /// them. `saved` are the users that were saved last.
     async fn write_segment(
         &self,
         head: &Head,
         after: Revision,
         segment: Segment,
+        saved: Option<&Users>,
     ) -> Result<Option<Manifest>, BackupError> {
+        // Changes that may follow `auth enable` take the users along. The record after them may never be written.
+        let users = if LoginNeed::of(saved) == LoginNeed::Open && !segment.batch.is_empty() {
+            self.present_users(saved).await?.filter(Users::needs_login)
+        } else {
+            None
+        };
         // Also without changes: the watch of an empty cluster says nothing until that has reached `after`.
         self.check_source(head, after).await?;
         if segment.batch.is_empty() {
@@ -565,6 +572,9 @@ impl Backups<'_> {
         for piece in segment.batch.split(OBJECT_BYTES) {
             self.write_object(&mut manifest, &piece).await?;
         }
+        if let Some(users) = &users {
+            self.write_users(&mut manifest, users).await?;
+        }
         self.write_manifest(&manifest).await?;
         (self.report)(progress);
         Ok(Some(manifest))
@@ -582,17 +592,20 @@ impl Backups<'_> {
         Ok(users.ok())
     }
 
+    /// `None` if the login may not read them, and the saved ones may stand.
+    async fn present_users(&self, saved: Option<&Users>) -> Result<Option<Users>, BackupError> {
+        let present = self.source.users().await?;
+        // Otherwise a restore would go by the saved users, and serve later keys to everybody.
+        let are_outdated = present.is_none()
+            && LoginNeed::of(saved) == LoginNeed::Open
+            && self.source.login_need().await? != LoginNeed::Open;
+        Ok(present.or_else(|| are_outdated.then(Users::withheld)))
+    }
+
     /// Writes the users if they are others than those that were saved last. All keys up to `at` are saved already. Returns the
     /// users that were saved last now.
     async fn save_users(&self, head: &Head, at: Revision, saved: Option<Users>) -> Result<Option<Users>, BackupError> {
-        let mut present = self.source.users().await?;
-        // Otherwise a restore would go by the saved users, and serve later keys to everybody.
-        if present.is_none()
-            && LoginNeed::of(saved.as_ref()) == LoginNeed::Open
-            && self.source.login_need().await? != LoginNeed::Open
-        {
-            present = Some(Users::withheld());
-        }
+        let present = self.present_users(saved.as_ref()).await?;
         let Some(present) = present.filter(|present| saved.as_ref() != Some(present)) else {
             return Ok(saved);
         };

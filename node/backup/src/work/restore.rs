@@ -9,7 +9,7 @@ use crate::manifest::{Content, Manifest, ObjectRecord};
 use crate::source::ENDED_TTL;
 use crate::source::prefix::KeyPrefix;
 use crate::storage::Storage;
-use crate::{BackupError, LeaseId, LeaseRow, LoadBatch, LoginNeed, Revision, Target, Users, checkpoints};
+use crate::{BackupError, Change, LeaseId, LeaseRow, LoadBatch, LoginNeed, Revision, Target, Users, checkpoints};
 use althing_kv::load::revision_after;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -184,7 +184,7 @@ impl Restore<'_> {
         Ok((plan.full.cluster.clone(), need))
     }
 
-    /// Users change without a revision, and are saved afterwards. So the next ones may have been in force at this point already.
+    /// Users change without a revision, and are saved with the last one. So the next ones may have been in force at this point already.
     async fn may_be_after_auth_enable(&self, manifests: &[Manifest], plan: &RestorePlan<'_>) -> bool {
         let Some((saved, own)) = plan.users.filter(|(saved, _)| saved.content.through() < plan.through) else {
             return false;
@@ -210,23 +210,34 @@ impl Restore<'_> {
             from: format!("the backup of {}", self.keyspace),
             why,
         };
-        let parts = [plan.full].into_iter().chain(plan.segments.iter().copied());
-        let mut has_key = prefix.0.is_empty();
-        for (part, object) in parts.flat_map(|part| part.objects.iter().map(move |object| (part, object))) {
+        let (mut has_key, mut deleted) = (prefix.0.is_empty(), BTreeSet::new());
+        // Backwards, so that a key's last change comes first.
+        for (part, object) in plan.objects().rev() {
             if has_key && !may_take_neighbour {
                 break;
             }
             let changes = self.read(part, object).await?.changes;
-            for change in changes.iter().filter(|change| change.revision() <= plan.through) {
-                has_key |= change.key().starts_with(&prefix.0);
+            for change in changes.iter().rev().filter(|change| change.revision() <= plan.through) {
+                if !has_key && change.key().starts_with(&prefix.0) {
+                    match change {
+                        Change::Put(row) => has_key = !deleted.contains(&row.key[..]),
+                        Change::Delete { key, .. } => drop(deleted.insert(key.to_vec())),
+                    }
+                }
                 if may_take_neighbour && prefix.is_neighbours(change.key()) {
                     let key = format!("the key \"{}\"", change.key().escape_ascii());
                     return Err(unfit(prefix.takes_neighbour(&key)));
                 }
             }
         }
-        let none = || format!("no key begins with \"{}\"; check the prefix", prefix.0.escape_ascii());
-        has_key.then_some(()).ok_or_else(|| unfit(none()))
+        let (prefix, revision) = (prefix.0.escape_ascii(), plan.through);
+        match (has_key, deleted.is_empty()) {
+            (true, _) => Ok(()),
+            (false, true) => Err(unfit(format!("no key begins with \"{prefix}\"; check the prefix"))),
+            (false, false) => Err(unfit(format!(
+                "all keys that began with \"{prefix}\" are deleted at revision {revision}; name an earlier --revision or --time"
+            ))),
+        }
     }
 
     async fn users(&self, plan: &RestorePlan<'_>) -> Result<Option<Users>, BackupError> {
@@ -331,9 +342,7 @@ impl Restore<'_> {
             }
         };
         let plan = plan_with_key(&manifests, point, encryption.as_ref())?;
-        let parts = [plan.full].into_iter().chain(plan.segments.iter().copied());
-        let objects = parts.flat_map(|part| part.objects.iter().map(move |object| (part, object)));
-        let objects: Vec<(&Manifest, &ObjectRecord)> = objects.collect();
+        let objects = Vec::from_iter(plan.objects());
         let (last, has_users) = place.map(|place| (place.last, place.users)).unwrap_or_default();
         let done = objects.iter().position(|(part, object)| path(part, object) == last);
         let note = |last: String| {

@@ -150,15 +150,8 @@ impl RestoreRun<'_> {
             note: &|place| notes.write(place),
             ..reader
         };
-        let may_be_empty = args.prefix.is_empty() || args.all_keyspaces || place.is_some();
         let (mut restored, history) = reader.run_with(point, place, destination.target(), options).await?;
         notes.end()?;
-        if restored.progress.changes == 0 && !may_be_empty && matches!(destination, Destination::Staged(_)) {
-            return Err(Failure::refusal(format!(
-                "no key of the backup begins with {:?}; check the prefix",
-                args.prefix
-            )));
-        }
         (restored.revision, restored.clients) =
             destination.serve(keyspace, restored.revision, restored.clients).await?;
         Ok(result(reach, folder.name(), &restored, &history))

@@ -156,6 +156,49 @@ async fn changes_that_are_saved_without_their_users_do_not_pass_for_open_by_earl
 }
 
 #[tokio::test]
+async fn changes_after_auth_enable_stay_closed_without_the_record_that_follows_them() {
+    for hides_users in [false, true] {
+        let (etcd, storage) = (Etcd::new(3), in_memory(""));
+        let (backups, restore) = (backups(&etcd, &storage), restore_of(&storage, &|_| {}));
+        save_all(&backups).await.unwrap();
+        etcd.change(|history| {
+            (history.users, history.hides_users) = (users("root"), hides_users);
+            history.put("secret", 0);
+        });
+        save_changes(&backups).await.unwrap();
+        let (listing, _) = storage.list_readable("orders").await.unwrap();
+        let record = listing.manifests.iter().find(|backup| backup.objects.is_empty());
+        storage.delete(&record.unwrap().folder()).await.unwrap();
+        let found = restore.find(Point::Latest, restore::RestoreOptions::default()).await;
+        assert_ne!(found.unwrap().1, crate::LoginNeed::Open);
+    }
+}
+
+#[tokio::test]
+async fn a_prefix_whose_keys_are_all_deleted_is_refused_with_the_way_to_them() {
+    let (etcd, storage) = (Etcd::new(3), in_memory(""));
+    let backups = backups(&etcd, &storage);
+    etcd.change(|history| history.put("/shop/old", 0));
+    let before = save_all(&backups).await.unwrap().content.through();
+    etcd.change(|history| {
+        history.put("/shop/new", 0);
+        history.delete("/shop/old");
+        history.delete("/shop/new");
+    });
+    save_changes(&backups).await.unwrap();
+    let restore = Restore {
+        prefix: "/shop/".into(),
+        ..restore_of(&storage, &|_| {})
+    };
+    let find = async |point| restore.find(point, restore::RestoreOptions::default()).await;
+    let refused = find(Point::Latest).await.unwrap_err().to_string();
+    assert!(refused.contains("name an earlier --revision"), "{refused}");
+    for revision in before.0..before.0 + 3 {
+        find(Point::Revision(Revision(revision))).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn damaged_users_are_refused_before_the_first_key_is_loaded() {
     let etcd = Etcd::new(3);
     etcd.change(|history| history.users = users("secret"));
