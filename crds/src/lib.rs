@@ -15,7 +15,6 @@ mod job_pod_template;
 mod keyspace_access;
 mod keyspace_migration;
 mod last_valid;
-pub mod latest;
 pub mod names;
 mod object_templates;
 mod otlp;
@@ -69,8 +68,8 @@ pub use shard_layout::{
     Partitioning, RangePartitioning, ReadMode, ReadResponders, ReadRevisions, Reads, ShardLayout, ShardLayoutSpec,
 };
 pub use status::{
-    KeyspaceSummary, LayoutOperation, MemberStatus, RaftClusterStatus, RejectedImage, ServedMembers, ShardLayoutStatus,
-    ShardState, SuggestedSplit, Trial,
+    KeyspaceSummary, LayoutOperation, MemberStatus, RaftClusterStatus, RejectedImage, Revocation, ServedMembers,
+    ShardLayoutStatus, ShardState, SuggestedSplit, TenantBackup, Trial,
 };
 pub use validated::{
     CertificateSource, InvalidResource, MemberCount, Partitioned, Problem, TlsPolicy, ValidatedCluster,

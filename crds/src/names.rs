@@ -48,6 +48,8 @@ pub const PLACE_EVACUATE: &str = "evacuate";
 /// The finalizer of a `ShardLayout`, or of the `RaftRestore` of a test, whose keyspace is deleted with it; and of a rollback,
 /// which its deletion cancels.
 pub const FINALIZER_KEYSPACE: &str = "althing.dev/keyspace";
+/// Keeps a layout whose tenant stays until the members have the access that it declared last.
+pub const FINALIZER_ACCESS: &str = "althing.dev/access";
 /// The annotation with the hash of everything that only a restart can change.
 pub const ANNOTATION_WORKLOAD_HASH: &str = "althing.dev/workload-hash";
 /// The annotation on a member's pod with a digest of each declared field that it started with. A restart names those that

@@ -9,7 +9,7 @@ use kube::CustomResourceExt;
 use kube::core::cel::{CompiledSchema, Validator, compile_schema};
 use serde::Serialize;
 
-use crate::latest::ShardLayout;
+use crate::ShardLayout;
 use crate::raft_cluster::RaftCluster;
 use crate::validated::Problem;
 

@@ -38,12 +38,14 @@ pub const PORT_NEEDS_KEYSPACE: &str =
     printcolumn(name = "Reason", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].reason"),
     printcolumn(name = "Min", type_ = "integer", json_path = ".spec.minShards", priority = 1),
     printcolumn(name = "Max", type_ = "integer", json_path = ".spec.maxShards", priority = 1),
+    printcolumn(name = "Tenant", type_ = "string", json_path = ".status.tenantUID", priority = 1),
+    printcolumn(name = "Moved-To", type_ = "string", json_path = ".status.movedTo", priority = 1),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     validation = Rule::new("size(self.metadata.name) <= 40").message("metadata.name must be at most 40 characters"),
     validation = Rule::new("!has(self.spec.service) || self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
         .message("with spec.service, metadata.name must be a DNS label that starts with a letter: the Service is named after it"),
-    validation = Rule::new("self.spec.clusterRef.name == oldSelf.spec.clusterRef.name")
-        .message("spec.clusterRef.name cannot change: a keyspace lives in one cluster; make another ShardLayout"),
+    validation = Rule::new("self.spec.clusterRef.name == oldSelf.spec.clusterRef.name || (has(oldSelf.status) && has(oldSelf.status.movedTo) && self.spec.clusterRef.name == oldSelf.status.movedTo)")
+        .message("spec.clusterRef.name cannot change, except to status.movedTo: first move the keyspace by a migration"),
     cel
 )]
 #[serde(rename_all = "camelCase")]
@@ -180,6 +182,29 @@ pub struct ShardLayoutSpec {
     /// already serves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_from: Option<crate::RestoreSource>,
+    /// With deletionPolicy Delete: for how long tenantUID can bring the deleted tenant back, up to 90 days. It keeps its name,
+    /// port and disk space meanwhile. Not given: seven days. With 0, it is purged at once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 7_776_000))]
+    #[x_kube(validation = Rule::new("self >= 0 && self <= 7776000")
+        .message("spec.deletionGraceSeconds must be from 0 to 7776000, such as 86400 for a day"))]
+    pub deletion_grace_seconds: Option<i32>,
+    /// The only tenant that this layout may change or delete. It brings a deleted one back, adopts one that was given to other
+    /// Secrets, and never creates an empty one.
+    #[serde(default, rename = "tenantUID", skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 27))]
+    #[x_kube(validation = Rule::new("self.matches('^[0-9a-f]{16}-[0-9]{1,10}$')")
+        .message("spec.tenantUID must be a UID that `althing tenants` lists, such as 5f0c1d2e3a4b6978-7"))]
+    pub tenant_uid: Option<String>,
+}
+
+impl ShardLayout {
+    /// The cluster that has its tenant.
+    #[must_use]
+    pub fn cluster_name(&self) -> &str {
+        let moved_to = self.status.as_ref().and_then(|status| status.moved_to.as_deref());
+        moved_to.unwrap_or(&self.spec.cluster_ref.name)
+    }
 }
 
 impl ShardLayoutSpec {

@@ -224,6 +224,66 @@ pub struct ShardLayoutStatus {
     #[schemars(length(max = 8))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["key"]))]
     pub suggested_splits: Vec<SuggestedSplit>,
+    /// The UID of the tenant that the layout had last. It stays through rollbacks and restores.
+    #[serde(rename = "tenantUID", skip_serializing_if = "Option::is_none")]
+    pub tenant_uid: Option<String>,
+    /// The UID of a tenant that another layout had while this one claimed its keyspace. Only spec.tenantUID adopts that tenant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refused_tenant: Option<String>,
+    /// Changes with each rollback and restore. A RaftRestore names it in spec.replace.state.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub state: Option<String>,
+    /// The tenant's backups, if its cluster has a RaftBackupSchedule.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<TenantBackup>,
+    /// The hours within which the quota is forecast to be used up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub full_within_hours: Option<i64>,
+    /// The users of spec.auth that were applied last. They are deleted if that field is removed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub users: Vec<String>,
+    /// Whether the certificates of the cluster's clients open the keyspace. Absent for default, and until all members run 0.2.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub admits_cluster_clients: Option<bool>,
+    /// Identifies the recipients, CAs and users that were in force last. A deleted layout stays until they are those of its spec.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub access_version: Option<String>,
+    /// Digests of the keyspace's own client CAs.
+    #[serde(rename = "clientCAs", skip_serializing_if = "Vec::is_empty")]
+    pub client_cas: Vec<String>,
+    /// The last removal of one of these CAs, or of the cluster's clients.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revocation: Option<Revocation>,
+    /// The RaftCluster to which the tenant has moved last. It counts in place of spec.clusterRef, which may be changed to it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub moved_to: Option<String>,
+}
+
+/// The backups of one tenant.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TenantBackup {
+    /// The times that can be restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restorable: Option<crate::RestorableWindow>,
+    /// Why the tenant is not being saved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+}
+
+/// The removal of a client CA. The operator tells it to members that lag behind the meta group.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Revocation {
+    /// The cluster that the numbers belong to.
+    pub cluster_id: String,
+    /// A version of the shard map without the CA.
+    pub map_version: i64,
+    /// An index of the meta group's log that includes this version.
+    pub meta_index: i64,
+    /// Whether all holders of the keyspace have applied that index.
+    pub applied: bool,
 }
 
 fn is_zero(number: &i32) -> bool {

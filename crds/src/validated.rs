@@ -361,20 +361,7 @@ impl TryFrom<&ShardLayout> for ValidatedLayout {
     type Error = InvalidResource;
 
     fn try_from(raw: &ShardLayout) -> Result<Self, Self::Error> {
-        Self::convert(raw, rules::broken(&rules::LAYOUT, raw))
-    }
-}
-
-impl TryFrom<&crate::latest::ShardLayout> for ValidatedLayout {
-    type Error = InvalidResource;
-
-    fn try_from(raw: &crate::latest::ShardLayout) -> Result<Self, Self::Error> {
-        Self::convert(&raw.base(), rules::broken(&rules::LAYOUT, raw))
-    }
-}
-
-impl ValidatedLayout {
-    fn convert(raw: &ShardLayout, mut problems: Vec<Problem>) -> Result<Self, InvalidResource> {
+        let mut problems = rules::broken(&rules::LAYOUT, raw);
         let name = raw.name_any();
         let spec = &raw.spec;
         let (min_shards, max_shards) = spec.shard_bounds();

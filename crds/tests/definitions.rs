@@ -79,27 +79,3 @@ fn the_definitions_fit_an_annotation() {
         );
     }
 }
-
-#[test]
-fn the_latest_layout_has_every_field_and_rule_of_the_released_one() {
-    fn is_within(old: &Value, new: &Value) -> bool {
-        match (old, new) {
-            (Value::Object(old), _) => old.iter().all(|(key, value)| is_within(value, &new[key])),
-            (Value::Array(old), Value::Array(new)) => {
-                old.iter().all(|one| new.iter().any(|other| is_within(one, other)))
-            }
-            _ => old == new,
-        }
-    }
-    let [mut old, new] = [
-        althing_crds::ShardLayout::crd(),
-        althing_crds::latest::ShardLayout::crd(),
-    ]
-    .map(|crd| serde_json::json!(crd));
-    // One rule has got an alternative.
-    let rules = "/spec/versions/0/schema/openAPIV3Schema/x-kubernetes-validations";
-    let strict = old.pointer_mut(rules).unwrap().as_array_mut().unwrap().pop().unwrap();
-    let relaxed = format!("\"{} || ", strict["rule"].as_str().unwrap());
-    assert!(new.pointer(rules).unwrap().to_string().contains(&relaxed));
-    assert!(is_within(&old, &new) && !is_within(&new, &old));
-}

@@ -599,7 +599,7 @@ fn authorities_of_a_keyspaces_clients_are_for_its_port() {
 fn a_port_needs_a_keyspace_which_the_api_server_does_not_fill_in() {
     use kube::CustomResourceExt;
     use kube::core::cel::{Validator, compile_schema};
-    let definition = json!(althing_crds::latest::ShardLayout::crd());
+    let definition = json!(ShardLayout::crd());
     let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
     assert!(schema["properties"]["spec"]["properties"]["keyspace"]["default"].is_null());
     let rules = compile_schema(schema);

@@ -2,8 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use althing_crds::RaftCluster;
-use althing_crds::latest::ShardLayout;
+use althing_crds::{RaftCluster, ShardLayout};
 use althing_plan::model::Step;
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;

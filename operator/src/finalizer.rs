@@ -1,9 +1,8 @@
-//! The operator's finalizer. It is changed by a merge patch: in a restored object it belongs to another field manager, and
-//! server-side apply would never remove it.
+//! The operator's finalizers. They are changed by a merge patch: in a restored object they belong to another field manager, and
+//! server-side apply would never remove them.
 
 use std::fmt::Debug;
 
-use althing_crds::names;
 use kube::api::{Patch, PatchParams};
 use kube::core::NamespaceResourceScope;
 use kube::{Api, Resource, ResourceExt};
@@ -14,16 +13,16 @@ use crate::apply::namespace_of;
 use crate::context::Context;
 use crate::error::{Error, is_not_found};
 
-/// Adds or removes the operator's finalizer; others stay. Fails if the object has changed since it was read.
-pub(crate) async fn set_finalizer<K>(context: &Context, raw: &K, wanted: bool) -> Result<(), Error>
+/// Adds or removes a finalizer; others stay. Fails if the object has changed since it was read.
+pub(crate) async fn set_finalizer<K>(context: &Context, raw: &K, finalizer: &str, wanted: bool) -> Result<(), Error>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
 {
     let name = raw.name_any();
     let mut finalizers = raw.finalizers().to_vec();
-    finalizers.retain(|other| other != names::FINALIZER_KEYSPACE);
+    finalizers.retain(|other| other != finalizer);
     if wanted {
-        finalizers.push(names::FINALIZER_KEYSPACE.to_owned());
+        finalizers.push(finalizer.to_owned());
     }
     let body = json!({"metadata": {"resourceVersion": raw.resource_version(), "finalizers": finalizers}});
     let objects: Api<K> = Api::namespaced(context.client.clone(), &namespace_of(raw));

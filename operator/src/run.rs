@@ -5,8 +5,9 @@ use std::fmt::Debug;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use althing_crds::latest::ShardLayout;
-use althing_crds::{KeyspaceMigration, RaftBackup, RaftBackupSchedule, RaftCluster, RaftRecovery, RaftRestore, names};
+use althing_crds::{
+    KeyspaceMigration, RaftBackup, RaftBackupSchedule, RaftCluster, RaftRecovery, RaftRestore, ShardLayout, names,
+};
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
 use k8s_openapi::api::batch::v1::Job;

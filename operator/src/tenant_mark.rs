@@ -2,8 +2,7 @@
 //! both the layout and the cluster, so they outlive either. Pure.
 
 use althing_admin::tenants::{TenantInfo, TenantList, TenantPhase};
-use althing_crds::latest::ShardLayout;
-use althing_crds::names;
+use althing_crds::{ShardLayout, names};
 use althing_plan::layout::ownership::LayoutClaim;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};

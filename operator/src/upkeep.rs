@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use althing_crds::{Bytes, RaftCluster, Retention, ValidatedCluster, names};
-use althing_plan::model::{Held, Ordinal};
-use althing_plan::{ClusterState, Reason};
+use althing_plan::Reason;
+use althing_plan::model::{Held, Observed, Ordinal};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::api::{Patch, PatchParams};
@@ -205,7 +205,7 @@ pub(crate) fn unfinished_growth(
 pub(crate) fn volume_size(
     cluster: &ValidatedCluster,
     claims: &BTreeMap<Ordinal, PersistentVolumeClaim>,
-    state: &ClusterState,
+    state: &Observed,
 ) -> Option<String> {
     if !claims.is_empty() && claims.keys().all(|ordinal| state.has_empty_claim(*ordinal)) {
         return Some("0".to_owned());
@@ -413,14 +413,14 @@ mod tests {
             claim
         };
         let claims = |claims: Vec<PersistentVolumeClaim>| (0..).map(Ordinal).zip(claims).collect();
-        assert_eq!(volume_size(&cluster(), &claims(vec![]), &ClusterState::default()), None);
+        assert_eq!(volume_size(&cluster(), &claims(vec![]), &Observed::default()), None);
         for (volumes, size) in [
             (vec![sized("2Gi", Some("2Gi")), sized("1Gi", Some("1Gi"))], "1Gi"),
             (vec![sized("2Gi", Some("1024Mi")), sized("2Gi", Some("2Gi"))], "1024Mi"),
             (vec![sized("2Gi", None)], "2Gi"),
         ] {
             assert_eq!(
-                volume_size(&cluster(), &claims(volumes), &ClusterState::default()).as_deref(),
+                volume_size(&cluster(), &claims(volumes), &Observed::default()).as_deref(),
                 Some(size)
             );
         }

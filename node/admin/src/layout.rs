@@ -269,6 +269,25 @@ pub struct KeyspaceStatus {
 }
 
 impl KeyspaceStatus {
+    /// The request that leaves the keyspace as it is, or makes another like it.
+    #[must_use]
+    pub fn settings(&self) -> KeyspaceRequest {
+        KeyspaceRequest {
+            access: self.effective_access(),
+            shards: self.desired_shards,
+            max_shards: self.autoscales_to(),
+            replicas: self.replicas,
+            partitioning: Some(self.partitioning.clone()),
+            port: self.port,
+            quota_bytes: self.quota_bytes,
+            reads: self.reads.clone(),
+            limits: self.limits,
+            loading: false,
+            client_authorities: self.client_authorities.clone(),
+            retention_seconds: self.retention.map(|retention| retention.seconds),
+        }
+    }
+
     /// The most shards, if their number follows load and size.
     #[must_use]
     pub fn autoscales_to(&self) -> Option<u32> {

@@ -3,8 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use althing_crds::latest::ShardLayout;
-use althing_crds::{RaftCluster, TlsMode, names};
+use althing_crds::{RaftCluster, ShardLayout, TlsMode, names};
 use k8s_openapi::api::core::v1::{Secret, Service};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt;

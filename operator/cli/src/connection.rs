@@ -4,9 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use althing_crds::RaftCluster;
-use althing_crds::latest::ShardLayout;
 use althing_crds::names::DEFAULT_KEYSPACE;
+use althing_crds::{RaftCluster, ShardLayout};
 use kube::ResourceExt;
 
 use crate::args::{Kv, Place};

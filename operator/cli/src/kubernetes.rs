@@ -2,8 +2,7 @@
 
 use std::fmt::Debug;
 
-use althing_crds::latest::ShardLayout;
-use althing_crds::{RaftCluster, names};
+use althing_crds::{RaftCluster, ShardLayout, names};
 use k8s_openapi::api::core::v1::{Event, Pod, Secret, Service};
 use kube::api::{Api, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};

@@ -2,8 +2,7 @@
 //!
 //! Every complaint names the file, the document, the field and what to write.
 
-use althing_crds::latest::ShardLayout;
-use althing_crds::{InvalidResource, Problem, RaftCluster, ValidatedCluster, ValidatedLayout, names};
+use althing_crds::{InvalidResource, Problem, RaftCluster, ShardLayout, ValidatedCluster, ValidatedLayout, names};
 use kube::{CustomResourceExt, Resource, ResourceExt};
 use serde_json::Value;
 use std::sync::LazyLock;

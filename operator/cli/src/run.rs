@@ -4,8 +4,7 @@ use std::io::{IsTerminal, Read};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use althing_crds::RaftCluster;
-use althing_crds::latest::ShardLayout;
+use althing_crds::{RaftCluster, ShardLayout};
 use clap::{CommandFactory, FromArgMatches};
 use kube::ResourceExt;
 

@@ -3,8 +3,7 @@
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
-use althing_crds::RaftCluster;
-use althing_crds::latest::ShardLayout;
+use althing_crds::{RaftCluster, ShardLayout};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 

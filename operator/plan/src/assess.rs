@@ -12,7 +12,6 @@ use crate::model::{Consensus, Desired, MemberId, Observed, Ordinal, Plan, Slot, 
 use crate::remedies::to_replace_now;
 use crate::space::enough_space;
 use crate::spread::spread;
-use crate::state::{ClusterPlan, ClusterState};
 use crate::view::FIRST_SHARD;
 
 /// The conditions of a cluster.
@@ -177,36 +176,13 @@ pub struct Assessment {
     pub ready_members: u32,
     /// The number of members that have a pod or process.
     pub current_members: u32,
-}
-
-/// The state of a cluster, and all that its messages ask of a person.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub struct ClusterAssessment {
-    /// Conditions and members.
-    pub assessment: Assessment,
     /// The plan's advice, and that of the conditions.
     pub advice: Vec<Advice>,
 }
 
-impl From<Assessment> for ClusterAssessment {
-    fn from(assessment: Assessment) -> Self {
-        Self {
-            assessment,
-            advice: Vec::new(),
-        }
-    }
-}
-
-/// As [`assess_cluster`], for an executor whose clients reach every member that is ready.
-#[must_use]
-pub fn assess(desired: &Desired, observed: &Observed, plan: &Plan) -> Assessment {
-    assess_cluster(desired, &observed.clone().into(), &plan.clone().into()).assessment
-}
-
 /// Judges the observed state.
 #[must_use]
-pub fn assess_cluster(desired: &Desired, state: &ClusterState, plan: &ClusterPlan) -> ClusterAssessment {
+pub fn assess(desired: &Desired, state: &Observed, plan: &Plan) -> Assessment {
     let observed = &state.with_silent_groups();
     let members = table(desired, observed);
     let ready_members = count(members.iter().filter(|row| row.ready));
@@ -240,14 +216,14 @@ pub fn assess_cluster(desired: &Desired, state: &ClusterState, plan: &ClusterPla
         spread(&without_non_voters(observed, &members), to_move),
         enough_space(desired, observed),
     ];
-    let assessment = Assessment {
+    Assessment {
         conditions,
         members,
         leader,
         ready_members,
         current_members,
-    };
-    ClusterAssessment { assessment, advice }
+        advice,
+    }
 }
 
 /// The role does not tell: the leader that clients see may be a non-voter.
@@ -261,7 +237,7 @@ fn count<T>(items: impl Iterator<Item = T>) -> u32 {
     u32::try_from(items.count()).expect("invariant: a cluster has fewer than 2^32 members")
 }
 
-fn table(desired: &Desired, observed: &ClusterState) -> Vec<MemberRow> {
+fn table(desired: &Desired, observed: &Observed) -> Vec<MemberRow> {
     let in_configuration = observed
         .consensus
         .iter()
@@ -285,7 +261,7 @@ fn table(desired: &Desired, observed: &ClusterState) -> Vec<MemberRow> {
         .collect()
 }
 
-fn row(desired: &Desired, observed: &ClusterState, ordinal: Ordinal) -> MemberRow {
+fn row(desired: &Desired, observed: &Observed, ordinal: Ordinal) -> MemberRow {
     let name = ordinal.member(&desired.name);
     let slot = observed.slots.get(&ordinal);
     let report = slot.and_then(|slot| slot.report.as_ref());
@@ -467,7 +443,7 @@ pub(crate) fn hibernating(kind: ConditionKind, status: ConditionStatus) -> Condi
     state(kind, status, Reason::Hibernating, message)
 }
 
-fn available(desired: &Desired, observed: &ClusterState, ready_members: u32) -> ConditionState {
+fn available(desired: &Desired, observed: &Observed, ready_members: u32) -> ConditionState {
     use ConditionStatus::{False, True};
     let kind = ConditionKind::Available;
     let ready = || {

@@ -7,8 +7,7 @@ use althing_admin::disruption::{Disruption, Impact, ReplicaState, Voter, impact}
 use althing_crds::names::{PLACE_EVACUATE, ordinal_of};
 
 use crate::guard::quorum;
-use crate::model::{Desired, Group, MemberId, Ordinal, Place, Slot, Volume, Workload};
-use crate::state::ClusterState;
+use crate::model::{Desired, Group, MemberId, Observed, Ordinal, Place, Slot, Volume, Workload};
 use crate::view::META;
 
 /// The worst impact of a disruption, and the first group that suffers it.
@@ -107,13 +106,13 @@ pub(crate) fn needed_by(groups: &BTreeMap<u64, Group>, member: &MemberId) -> Opt
 
 /// Judges disruptions of the members of one cluster.
 pub(crate) struct DisruptionJudge<'a> {
-    state: &'a ClusterState,
+    state: &'a Observed,
     members: BTreeMap<Ordinal, &'a MemberId>,
     volumes: Volumes<'a>,
 }
 
 impl<'a> DisruptionJudge<'a> {
-    pub(crate) fn new(desired: &Desired, state: &'a ClusterState) -> Self {
+    pub(crate) fn new(desired: &Desired, state: &'a Observed) -> Self {
         let names = state.consensus.iter().flat_map(|consensus| &consensus.names);
         let members = names.filter_map(|(id, name)| Some((Ordinal(ordinal_of(&desired.name, name)?), id)));
         let members: BTreeMap<Ordinal, &MemberId> = members.collect();

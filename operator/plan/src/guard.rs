@@ -6,7 +6,6 @@ use althing_crds::MemberCount;
 
 use crate::disruption::DisruptionJudge;
 use crate::model::{Consensus, Desired, Group, MemberId, Observed, Plan, Step};
-use crate::state::ClusterState;
 use crate::view::META;
 
 /// How many of `voters` are a majority.
@@ -113,14 +112,14 @@ pub fn spare_for_drains(observed: &Observed, voters: usize) -> Option<usize> {
 
 /// Whether an eviction might lose data, because a claim is being deleted under a pod whose shards cannot spare it.
 #[must_use]
-pub fn holds_drains(desired: &Desired, state: &ClusterState) -> bool {
+pub fn holds_drains(desired: &Desired, state: &Observed) -> bool {
     DisruptionJudge::new(desired, state).holds_drains()
 }
 
 /// How many pods a disruption budget must keep ready; `None` if it could only block drains. Drains may stop as many members as
 /// the weakest group can spare. Voters and non-voters count, because a learner is never ready.
 #[must_use]
-pub fn min_available(desired: &Desired, state: &ClusterState, plan: &Plan) -> Option<usize> {
+pub fn min_available(desired: &Desired, state: &Observed, plan: &Plan) -> Option<usize> {
     if holds_drains(desired, state) {
         // More than there can be, with a member that stands in: a budget that is met lets unready pods go.
         return Some(state.slots.len().max(desired.members as usize) + 2);

@@ -1,10 +1,10 @@
 //! The planner: computes steps, each with its reason, from the desired and the observed state.
 //!
-//! Contract: [`plan_cluster`] is a pure function. Its steps may be repeated or lost: the executor runs them, may crash,
+//! Contract: [`plan`] is a pure function. Its steps may be repeated or lost: the executor runs them, may crash,
 //! observes again and plans again. The planner never changes the configuration by more than one member at a time. It
 //! never removes a voter if the rest would have no quorum, never bootstraps a cluster twice, and never deletes the
 //! volume of a member of the configuration. A member that runs with its data stays until others have them. Its
-//! [`advice`] loses no last copy. [`assess_cluster`] computes conditions from the same inputs, and [`explain`] sentences.
+//! [`advice`] loses no last copy. [`assess()`] computes conditions from the same inputs, and [`explain`] sentences.
 //! [`layout`] does the same for a `ShardLayout`,
 //! [`backup`] for backups and restores, [`recovery`] for a quorum that is lost for good, and [`certificates`] decides
 //! about keys and authorities.
@@ -36,21 +36,16 @@ mod rollout;
 pub mod shard_recovery;
 mod space;
 mod spread;
-mod state;
 pub mod status;
 mod surge;
 mod trial;
 pub mod view;
 mod volume_size;
 
-pub use assess::{
-    Assessment, ClusterAssessment, ConditionKind, ConditionState, ConditionStatus, MemberRow, Role, assess,
-    assess_cluster,
-};
+pub use assess::{Assessment, ConditionKind, ConditionState, ConditionStatus, MemberRow, Role, assess};
 pub use explain::explain;
 pub use guard::{holds_drains, min_available, spare, spare_for_drains, spare_now, voters};
-pub use planner::{plan, plan_cluster};
+pub use planner::plan;
 pub use reason::Reason;
-pub use space::{told_hours, volume_hours};
-pub use state::{ClusterPlan, ClusterState, UnboundClaim, UnreachableCause};
+pub use space::volume_hours;
 pub use volume_size::EnlargedVolumes;

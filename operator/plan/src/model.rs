@@ -3,11 +3,17 @@
 //! Kubernetes (pods, volume claims) and a laptop (processes, folders) share this model. An executor observes, asks the
 //! planner, executes the steps, and observes again.
 
+mod observed;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
 use althing_crds::{Retention, ValidatedCluster};
+
+pub use observed::{Observed, UnboundClaim, UnreachableCause};
+
+use crate::advice::Advice;
 
 /// A member's number in its cluster, as in `<cluster>-<ordinal>`. A new member uses the ordinal again after a volume is
 /// lost, but never the member id.
@@ -106,33 +112,6 @@ impl Desired {
 
 /// The name of the image among the fields of [`Slot::changed`].
 pub const FIELD_IMAGE: &str = "image";
-
-/// What the executor observed before planning.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Observed {
-    /// The cluster id, sixteen hex digits. The status has it before the first bootstrap request.
-    pub cluster_id: Option<String>,
-    /// Whether the status says that the cluster exists. Once true, the cluster is never bootstrapped again.
-    pub bootstrapped: bool,
-    /// The member that tries a new declaration before the others, as the status says.
-    pub trial: Option<Trial>,
-    /// Every ordinal that has a pod, process or volume.
-    pub slots: BTreeMap<Ordinal, Slot>,
-    /// Volumes from before this declaration of the cluster. They may hold a cluster, so their members must answer
-    /// before anything is bootstrapped.
-    pub retained: BTreeSet<Ordinal>,
-    /// The configuration as the leader reports it; `None` without a leader.
-    pub consensus: Option<Consensus>,
-    /// Every Raft group that a member has reported, by number, and so the members' own group.
-    pub groups: BTreeMap<u64, Group>,
-    /// The replicas on each member; `None` without a leader, or if members of this version have only one group.
-    pub places: Option<BTreeMap<MemberId, Place>>,
-    /// Why no keyspace accepts puts; `None` if one does.
-    pub writes_refused: Option<String>,
-    /// The hours within which a volume is full, as the status tells them; `None`: it does not. Forecasts vary, and the status
-    /// must not change with each.
-    pub told_hours: Option<u64>,
-}
 
 /// A member that tries a new declaration, since the newest edit.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -441,4 +420,8 @@ pub struct Plan {
     pub blocked: Vec<Wait>,
     /// Whether everything is as declared: there are no steps, waits or blocks.
     pub done: bool,
+    /// The advice in the messages of those waits and blocks.
+    pub advice: Vec<Advice>,
+    /// The members that are to have the label `althing_crds::names::PLACE_EVACUATE` in the shard map.
+    pub evacuate: BTreeSet<MemberId>,
 }

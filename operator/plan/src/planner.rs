@@ -14,20 +14,13 @@ use crate::Reason;
 use crate::advice::{Action, Advice, Correction, Precondition, with_advice};
 use crate::disruption::DisruptionJudge;
 use crate::model::{Desired, Observed, Ordinal, Plan, Planned, Report, Slot, Step, Volume, Wait, Workload};
-use crate::state::{ClusterPlan, ClusterState};
 use crate::trial::is_stuck;
 use crate::{bootstrap, evacuation, membership, rollout, surge};
 use althing_admin::conditions::MemberConditionKind;
 
-/// As [`plan_cluster`], for an executor whose clients reach every member that is ready.
-#[must_use]
-pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
-    plan_cluster(desired, &observed.clone().into()).plan
-}
-
 /// Decides what to do now.
 #[must_use]
-pub fn plan_cluster(desired: &Desired, observed: &ClusterState) -> ClusterPlan {
+pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
     let mut draft = Draft::new(desired, observed);
     if desired.deleting {
         draft.wait(
@@ -214,9 +207,8 @@ pub(crate) fn finds_no_node(slot: &Slot) -> bool {
 /// A plan in progress.
 pub(crate) struct Draft<'a> {
     pub(crate) desired: &'a Desired,
-    pub(crate) observed: &'a ClusterState,
+    pub(crate) observed: &'a Observed,
     plan: Plan,
-    advice: Vec<Advice>,
     pub(crate) judge: DisruptionJudge<'a>,
     /// Whether some advice stops a member that runs.
     pub(crate) has_advised_replacement: bool,
@@ -232,7 +224,7 @@ pub(crate) struct Draft<'a> {
 }
 
 impl<'a> Draft<'a> {
-    fn new(desired: &'a Desired, observed: &'a ClusterState) -> Self {
+    fn new(desired: &'a Desired, observed: &'a Observed) -> Self {
         let surge_for = surge::needed_for(desired, observed);
         let recorded = observed.trial.as_ref();
         let trial = recorded.filter(|trial| trial.workload_hash == desired.workload_hash);
@@ -240,7 +232,6 @@ impl<'a> Draft<'a> {
             desired,
             observed,
             plan: Plan::default(),
-            advice: Vec::new(),
             judge: DisruptionJudge::new(desired, observed),
             has_advised_replacement: false,
             surge: (!surge_for.is_empty()).then(|| surge::stand_in(desired, observed)),
@@ -348,9 +339,9 @@ impl<'a> Draft<'a> {
 
     /// The message for a finding and its alternative remedies, which become part of the plan.
     pub(crate) fn advise(&mut self, finding: &str, advice: impl IntoIterator<Item = Advice>) -> String {
-        let first = self.advice.len();
-        self.advice.extend(advice);
-        with_advice(finding, &self.advice[first..])
+        let first = self.plan.advice.len();
+        self.plan.advice.extend(advice);
+        with_advice(finding, &self.plan.advice[first..])
     }
 
     /// Advice to run a command about a member.
@@ -359,13 +350,10 @@ impl<'a> Draft<'a> {
         Advice::run(action, &self.name(ordinal), namespace, precondition)
     }
 
-    fn finish(mut self) -> ClusterPlan {
+    fn finish(mut self) -> Plan {
         self.plan.done = self.plan.steps.is_empty() && self.plan.waits.is_empty() && self.plan.blocked.is_empty();
-        ClusterPlan {
-            plan: self.plan,
-            advice: self.advice,
-            evacuate: self.judge.to_evacuate(),
-        }
+        self.plan.evacuate = self.judge.to_evacuate();
+        self.plan
     }
 }
 

@@ -4,9 +4,8 @@ use althing_crds::names;
 
 use crate::advice::{Action, Advice, Correction, Precondition};
 use crate::disruption::DisruptionJudge;
-use crate::model::{Ordinal, Slot, Volume};
+use crate::model::{Observed, Ordinal, Slot, UnboundClaim, UnreachableCause, Volume};
 use crate::planner::{Draft, finds_no_node};
-use crate::state::{ClusterState, UnboundClaim, UnreachableCause};
 
 /// How releases of Kubernetes' scheduler say that a volume rules nodes out.
 const VOLUME_AFFINITY: [&str; 2] = ["volume node affinity conflict", "PersistentVolume's node affinity"];
@@ -14,7 +13,7 @@ const VOLUME_AFFINITY: [&str; 2] = ["volume node affinity conflict", "Persistent
 /// The next command to replace a member that runs, with one copy fewer meanwhile; `None` while its shards cannot spare it.
 pub(crate) fn to_replace_now(
     judge: &DisruptionJudge<'_>,
-    state: &ClusterState,
+    state: &Observed,
     ordinal: Ordinal,
     name: &str,
 ) -> Option<Advice> {

@@ -5,7 +5,6 @@ use althing_admin::conditions::MemberConditionKind;
 use crate::Reason;
 use crate::assess::{ConditionKind, ConditionState, ConditionStatus, hibernating, state};
 use crate::model::{Desired, Observed};
-use crate::state::ClusterState;
 
 /// The hours that a status can tell. Each change of a status is written to the API server, and forecasts vary.
 const HOURS: [u64; 5] = [1, 2, 4, 8, 24];
@@ -40,12 +39,6 @@ pub(crate) fn forecast(hours: u64) -> String {
     format!("within about {time}, if it goes on to fill as it did")
 }
 
-/// The hours that the message of a condition tells, if it tells when something is full.
-#[must_use]
-pub fn told_hours(message: &str) -> Option<u64> {
-    HOURS.into_iter().find(|hours| message.contains(&forecast(*hours)))
-}
-
 /// The hours within which the status says that a volume is full: the next [`Observed::told_hours`].
 #[must_use]
 pub fn volume_hours(observed: &Observed) -> Option<u64> {
@@ -57,7 +50,7 @@ pub fn volume_hours(observed: &Observed) -> Option<u64> {
 }
 
 /// Judges the volumes and connections of the members that answer. Layouts tell of single quotas.
-pub(crate) fn enough_space(desired: &Desired, observed: &ClusterState) -> ConditionState {
+pub(crate) fn enough_space(desired: &Desired, observed: &Observed) -> ConditionState {
     use ConditionStatus::{False, True, Unknown};
     let kind = ConditionKind::EnoughSpace;
     let slots = observed.slots.iter();
@@ -134,16 +127,5 @@ mod tests {
             let rounded = rounded(seconds).and_then(|seconds| within_hours(seconds, told));
             assert_eq!(rounded, expected, "{seconds} s rounded, told {told:?}");
         }
-    }
-
-    #[test]
-    fn a_message_says_which_hours_it_tells() {
-        for hours in HOURS {
-            assert_eq!(
-                told_hours(&format!("the volume is full {}", forecast(hours))),
-                Some(hours)
-            );
-        }
-        assert_eq!(told_hours("no volume is known to be full within a day"), None);
     }
 }

@@ -123,13 +123,13 @@ pub fn layout(
             current_shards: clamp(table.current_shards, i32::MAX),
             revisions: table.revisions.map(ToOwned::to_owned),
             endpoint: endpoint.filter(|_| table.revisions.is_some()),
-            passwords_version: old.passwords_version.clone(),
             bytes: table.bytes.map(|bytes| size(old.bytes, bytes)),
             retained_bytes: table.retained_bytes.map(|bytes| size(old.retained_bytes, bytes)),
             shards: table.shards.iter().map(|row| shard(row, &old.shards)).collect(),
             shards_not_listed: clamp(table.not_listed, i32::MAX),
             operations: table.operations.clone(),
             suggested_splits: table.suggested_splits.clone(),
+            ..old.clone()
         },
         // The shard map could not be read: the last known ranges and sizes stay.
         None => ShardLayoutStatus {

@@ -3,7 +3,7 @@
 use althing_crds::names::ordinal_of;
 use althing_plan::advice::{Action, Advice, Command, Correction, Precondition};
 use althing_plan::model::{Ordinal, Step};
-use althing_plan::{ConditionKind, ConditionStatus, Reason, assess_cluster, explain, plan_cluster};
+use althing_plan::{ConditionKind, ConditionStatus, Reason, assess, explain, plan};
 use proptest::prelude::*;
 
 use crate::simulate::{Event, event, happen, may_stop};
@@ -145,10 +145,10 @@ impl Administrator {
     /// Reads the status and follows it. Returns whether it says that the cluster is ready.
     fn look(&mut self, corrects: bool) -> bool {
         let state = self.world.state();
-        let plan = plan_cluster(&self.world.desired, &state);
-        let judged = assess_cluster(&self.world.desired, &state, &plan);
+        let plan = plan(&self.world.desired, &state);
+        let judged = assess(&self.world.desired, &state, &plan);
         let holds = |kind| {
-            let mut conditions = judged.assessment.conditions.iter();
+            let mut conditions = judged.conditions.iter();
             conditions.any(|one| (one.kind, one.status) == (kind, ConditionStatus::True))
         };
         let is_ready = holds(ConditionKind::Ready);
@@ -231,7 +231,7 @@ impl Administrator {
             assert_eq!(self.world.lost_group(), None, "the operator has lost a group");
         }
         let state = self.world.state();
-        let told = explain(&self.world.desired, &state, &plan_cluster(&self.world.desired, &state));
+        let told = explain(&self.world.desired, &state, &plan(&self.world.desired, &state));
         panic!(
             "following the advice does not end in Ready: {told:#?}\n{:?}",
             self.world

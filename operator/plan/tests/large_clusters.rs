@@ -67,7 +67,7 @@ fn a_rollout_tries_one_member_and_then_restarts_a_tenth_at_a_time() {
     world.desired.workload_hash = "h2".to_owned();
     let mut batches = Vec::new();
     for _ in 0..60 {
-        let steps = world.turn(usize::MAX).plan.steps;
+        let steps = world.turn(usize::MAX).steps;
         let stops = steps
             .iter()
             .filter(|planned| matches!(planned.step, Step::StopMember(_)))

@@ -630,9 +630,10 @@ fn a_quota_whose_forecast_varies_around_a_day_changes_the_status_once() {
                 ..seen(vec![filling(minutes)], vec![])
             };
             let conditions = assess(&desired, &observed, &plan(&desired, &observed), None).conditions;
-            told = conditions
+            let tells = conditions
                 .iter()
-                .find_map(|condition| althing_plan::told_hours(&condition.message));
+                .any(|one| one.message.contains("within about 24 hours"));
+            told = tells.then_some(24);
             told
         })
         .collect();

@@ -3,9 +3,7 @@
 use althing_admin::OVERCOMMITTED_PREFIX;
 use althing_admin::conditions::{MemberCondition, MemberConditionKind};
 use althing_plan::model::{Group, Ordinal, Volume};
-use althing_plan::{
-    ClusterState, ConditionKind, ConditionStatus, assess, assess_cluster, plan, plan_cluster, spare_for_drains,
-};
+use althing_plan::{ConditionKind, ConditionStatus, assess, plan, spare_for_drains};
 use expect_test::expect;
 
 use crate::world::{MISSING_IMAGE, World, told};
@@ -274,13 +272,13 @@ fn a_suspended_shard_and_a_member_that_steps_back_are_told_and_nothing_is_replac
         (MemberConditionKind::SteppedBack, false, "MemberNotReady"),
     ] {
         let mut world = World::settled(3);
-        let mut state = ClusterState::from(world.observe());
+        let mut state = world.observe();
         state.slots.get_mut(&Ordinal(2)).unwrap().report.as_mut().unwrap().ready = ready;
         state
             .conditions
             .insert(Ordinal(2), vec![MemberCondition::new(kind, "why".into())]);
-        let plan = plan_cluster(&world.desired, &state);
-        let conditions = assess_cluster(&world.desired, &state, &plan).assessment.conditions;
+        let plan = plan(&world.desired, &state);
+        let conditions = assess(&world.desired, &state, &plan).conditions;
         let degraded = conditions
             .iter()
             .find(|one| one.kind == ConditionKind::Degraded)
@@ -292,7 +290,7 @@ fn a_suspended_shard_and_a_member_that_steps_back_are_told_and_nothing_is_replac
 #[test]
 fn connections_that_would_not_fit_the_other_members_are_told() {
     let mut world = World::settled(3);
-    let mut state = ClusterState::from(world.observe());
+    let mut state = world.observe();
     state.conditions.insert(
         Ordinal(2),
         vec![MemberCondition::new(
@@ -300,9 +298,8 @@ fn connections_that_would_not_fit_the_other_members_are_told() {
             "why".into(),
         )],
     );
-    let judged = assess_cluster(&world.desired, &state, &plan_cluster(&world.desired, &state));
+    let judged = assess(&world.desired, &state, &plan(&world.desired, &state));
     let told = judged
-        .assessment
         .conditions
         .iter()
         .filter(|one| one.reason == "ConnectionsOvercommitted");
@@ -315,7 +312,7 @@ fn connections_that_would_not_fit_the_other_members_are_told() {
 #[test]
 fn one_condition_of_a_member_hides_no_other() {
     let mut world = World::settled(3);
-    let mut state = ClusterState::from(world.observe());
+    let mut state = world.observe();
     let kinds = [
         MemberConditionKind::Corrupt,
         MemberConditionKind::ConnectionsFull,
@@ -323,8 +320,8 @@ fn one_condition_of_a_member_hides_no_other() {
     ];
     let listed = kinds.map(|kind| MemberCondition::new(kind, "in other words".into()));
     state.conditions.insert(Ordinal(2), listed.into());
-    let judged = assess_cluster(&world.desired, &state, &plan_cluster(&world.desired, &state));
-    let conditions = &judged.assessment.conditions;
+    let judged = assess(&world.desired, &state, &plan(&world.desired, &state));
+    let conditions = &judged.conditions;
     let reason = |kind| {
         conditions
             .iter()

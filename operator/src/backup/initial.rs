@@ -7,9 +7,8 @@
 
 use std::time::Duration;
 
-use althing_crds::latest::ShardLayout;
 use althing_crds::names::{ANNOTATION_TENANT, DEFAULT_KEYSPACE};
-use althing_crds::{BackupCluster, RaftCluster, RaftRestore, RaftRestoreSpec, RestoreSource};
+use althing_crds::{BackupCluster, RaftCluster, RaftRestore, RaftRestoreSpec, RestoreSource, ShardLayout};
 use althing_plan::Reason;
 use althing_plan::backup::run::{COMPLETE, Finalizer, is_loading};
 use althing_plan::layout::{LayoutPlan, LayoutStep, Obstacle, Seen};

@@ -379,7 +379,7 @@ async fn take<K: Run>(
             Ok(())
         }
         RunStep::AddFinalizer | RunStep::RemoveFinalizer => {
-            set_finalizer(context, raw, *step == RunStep::AddFinalizer).await?;
+            set_finalizer(context, raw, names::FINALIZER_KEYSPACE, *step == RunStep::AddFinalizer).await?;
             Ok(())
         }
     };

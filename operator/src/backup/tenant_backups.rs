@@ -5,8 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use althing_admin::KeyspaceStatus;
-use althing_crds::latest::TenantBackup;
-use althing_crds::{RaftBackup, RestorableWindow};
+use althing_crds::{RaftBackup, RestorableWindow, TenantBackup};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;

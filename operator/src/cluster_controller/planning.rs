@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use althing_crds::{RaftCluster, RejectedImage, ValidatedCluster};
-use althing_plan::model::{Desired, Held, Observed};
+use althing_plan::model::{Desired, Held, Observed, Plan};
 use althing_plan::release::Program;
-use althing_plan::{ClusterPlan, Reason, plan_cluster, release, volume_hours};
+use althing_plan::{Reason, plan, release, volume_hours};
 use kube::Api;
 
 use super::tenants::ClusterTenants;
@@ -30,7 +30,7 @@ pub(super) struct PlannedCluster {
     pub(super) standing: Option<Standing>,
     pub(super) rejected_image: Option<RejectedImage>,
     pub(super) desired: Desired,
-    pub(super) plan: ClusterPlan,
+    pub(super) plan: Plan,
     /// `None` before their watches have reported.
     pub(super) tenants: Option<ClusterTenants>,
     /// Empty before [`Self::await_services`].
@@ -102,7 +102,7 @@ impl PlannedCluster {
             });
         }
         desired.held.extend(restoring);
-        let plan = plan_cluster(&desired, &world.observed);
+        let plan = plan(&desired, &world.observed);
         Self {
             withdrawal: Withdrawal::default(),
             tenants,
@@ -125,7 +125,7 @@ impl PlannedCluster {
             let new = build::pod(cluster, ordinal, &self.image, &self.workload_hash);
             if let Some(held) = dry_run::refusal(&pods, &new, self.world.pods.get(&ordinal)).await {
                 self.desired.held.push(held);
-                self.plan = plan_cluster(&self.desired, &self.world.observed);
+                self.plan = plan(&self.desired, &self.world.observed);
             }
         }
         if let (Some(ordinal), Some(served)) = (dry_run::restored(&self.plan), &self.served) {
@@ -135,7 +135,7 @@ impl PlannedCluster {
                 .is_some_and(|held| !held.passes)
             {
                 self.world.observed.is_served_refused = true;
-                self.plan = plan_cluster(&self.desired, &self.world.observed);
+                self.plan = plan(&self.desired, &self.world.observed);
             }
         }
     }

@@ -8,7 +8,7 @@ use althing_crds::{RaftCluster, RaftClusterStatus, TlsMode, ValidatedCluster, na
 use althing_plan::grace::ConditionHistory;
 use althing_plan::layout::undeclared;
 use althing_plan::model::Plan;
-use althing_plan::{ConditionKind, ConditionState, ConditionStatus, Reason, assess_cluster, explain, spare_now};
+use althing_plan::{ConditionKind, ConditionState, ConditionStatus, Reason, assess, explain, spare_now};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
@@ -57,7 +57,7 @@ pub(super) fn status_report(
         return told;
     }
     let observed = world.observed.with_silent_groups();
-    let assessment = assess_cluster(desired, &world.observed, plan).assessment;
+    let assessment = assess(desired, &world.observed, plan);
     let is_lost =
         |state: &ConditionState| (state.kind, state.status) == (ConditionKind::QuorumHealthy, ConditionStatus::False);
     let lacks_quorum = assessment.conditions.iter().any(is_lost);
@@ -193,7 +193,7 @@ fn for_clients(serves: &BTreeMap<String, bool>, cluster: &str, planned: &Planned
 /// The plan without steps that were not taken: refused ones, the later steps of their members, and all of them if
 /// another application has the cluster's names.
 fn without_refused(planned: &PlannedCluster, refused: &[&Refusal]) -> Plan {
-    let mut plan = planned.plan.plan.clone();
+    let mut plan = planned.plan.clone();
     let names_taken = refused.iter().any(|refusal| refusal.step == TAKE_NAME);
     let mut given_up: BTreeSet<Option<String>> = BTreeSet::new();
     plan.steps.retain(|next| {

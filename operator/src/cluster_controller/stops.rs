@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use althing_admin::withdrawal::WithdrawalOrder;
 use althing_crds::ValidatedCluster;
-use althing_plan::model::{MemberId, Ordinal, Step, Wait};
-use althing_plan::{Reason, UnreachableCause, min_available};
+use althing_plan::model::{MemberId, Ordinal, Step, UnreachableCause, Wait};
+use althing_plan::{Reason, min_available};
 use futures::future::join_all;
 
 use super::planning::PlannedCluster;
@@ -138,7 +138,7 @@ impl PlannedCluster {
         else {
             return;
         };
-        let (cluster, plan) = (&self.desired.name, &mut self.plan.plan);
+        let (cluster, plan) = (&self.desired.name, &mut self.plan);
         let awaited = match &self.withdrawal.obstacle {
             Some(ExitObstacle::Service(lag)) => format!(
                 "Kubernetes has updated the EndpointSlices: Service {} {} {}",

@@ -1,8 +1,7 @@
 //! Executes a layout's steps.
 
 use althing_admin::ProblemReason;
-use althing_crds::ValidatedLayout;
-use althing_crds::latest::ShardLayout;
+use althing_crds::{ShardLayout, ValidatedLayout, names};
 use althing_plan::Reason;
 use althing_plan::layout::tenant::TenantStep;
 use althing_plan::layout::{LayoutPlan, LayoutStep, Obstacle};
@@ -62,8 +61,8 @@ pub(super) async fn run(
     }
     for (step, reason) in &plan.steps {
         match step {
-            LayoutStep::AddFinalizer => set_finalizer(context, raw, true).await?,
-            LayoutStep::RemoveFinalizer => set_finalizer(context, raw, false).await?,
+            LayoutStep::AddFinalizer => set_finalizer(context, raw, names::FINALIZER_KEYSPACE, true).await?,
+            LayoutStep::RemoveFinalizer => set_finalizer(context, raw, names::FINALIZER_KEYSPACE, false).await?,
             LayoutStep::Put(request) => {
                 let answer = world
                     .admin

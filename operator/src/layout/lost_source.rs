@@ -7,8 +7,7 @@ use althing_admin::migration::{
     Departure, DepartureAction, DeparturePhase, LoadOutcome, PREPARATION_PATH, PreparationAction,
 };
 use althing_admin::tenants::{TenantList, TenantPhase};
-use althing_crds::latest::ShardLayout;
-use althing_crds::{RaftCluster, RaftRestore};
+use althing_crds::{RaftCluster, RaftRestore, ShardLayout};
 use althing_plan::Reason;
 use kube::api::ListParams;
 use kube::core::DeserializeGuard;

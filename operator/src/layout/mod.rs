@@ -18,6 +18,7 @@ mod service;
 mod snapshot;
 mod status;
 mod users;
+mod withdrawal;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,8 +26,7 @@ use std::time::{Duration, Instant};
 use althing_admin::KeyspaceStatus;
 use althing_admin::migration::DeparturePhase;
 use althing_admin::tenants::TenantPhase;
-use althing_crds::latest::{ShardLayout, ShardLayoutStatus};
-use althing_crds::{InvalidResource, TlsMode, ValidatedLayout, names};
+use althing_crds::{DeletionPolicy, InvalidResource, ShardLayout, ShardLayoutStatus, TlsMode, ValidatedLayout, names};
 use althing_plan::layout::ownership::{LayoutClaim, rivals, taken};
 use althing_plan::layout::tenant::{Binding, TenantStep};
 use althing_plan::layout::{
@@ -46,11 +46,13 @@ pub(crate) use snapshot::{cluster_seen, read_tenants};
 use self::cache::{LayoutRecord, SharedRecord};
 use self::snapshot::ClusterSnapshot;
 use self::status::{invalid, unobserved};
+use self::withdrawal::DeletedLayout;
 use crate::apply::namespace_of;
 use crate::backup::initial::{hold_for_legacy_rollback, restore_layout};
 use crate::certificates::{self, KeyspaceCredentials};
 use crate::context::Context;
 use crate::error::Error;
+use crate::finalizer::set_finalizer;
 use crate::health::RARELY;
 use crate::installation::ELSEWHERE;
 use crate::member_sets::MemberSet;
@@ -140,6 +142,15 @@ async fn run_stages(
         return Ok(NextTurn::Soon);
     }
     raw.spec.cluster_ref.name = raw.cluster_name().to_owned();
+    let deleted = DeletedLayout::of(&raw);
+    match deleted {
+        None => {}
+        Some(DeletedLayout::MayGo) => return release(context, &raw, record).await,
+        // It is reconciled as if it stayed.
+        Some(DeletedLayout::Withdraws) => {
+            (raw.metadata.deletion_timestamp, raw.spec.deletion_policy) = (None, DeletionPolicy::Retain);
+        }
+    }
     let arrival = context.layout_cache.arrivals().remove(&format!("{namespace}/{name}"));
     if let Some([_, to]) = arrival.filter(|[from, _]| from == raw.cluster_name()) {
         return relocation::follow(context, &raw, record, shared, &to, None).await;
@@ -210,6 +221,9 @@ async fn run_stages(
         return Ok(NextTurn::Soon);
     };
 
+    if deleted.is_some() && turn.has_nothing_to_withdraw() {
+        return release(context, &turn.raw, record).await;
+    }
     if let Some(error) = mistake.filter(|_| !turn.layout.deleting) {
         let planned = plan(&turn.layout, &turn.observed);
         let assessment = LayoutAssessment {
@@ -222,7 +236,9 @@ async fn run_stages(
         status::write(context, &turn.raw, record, None, &assessment).await?;
         return Ok(NextTurn::Regular);
     }
+    let in_force = turn.status.access_version.clone();
     match turn.plan_and_execute(record, shared, is_cached).await {
+        Ok(_) if deleted.is_some() && turn.status.access_version != in_force => Ok(NextTurn::Soon),
         Ok(next) => Ok(next),
         Err(error) if turn.layout.deleting => Err(error),
         Err(error) => {
@@ -242,6 +258,12 @@ async fn run_stages(
             Err(error)
         }
     }
+}
+
+async fn release(context: &Context, raw: &ShardLayout, record: &mut LayoutRecord) -> Result<NextTurn, Error> {
+    record.version = None;
+    set_finalizer(context, raw, names::FINALIZER_ACCESS, false).await?;
+    Ok(NextTurn::Soon)
 }
 
 /// The rules are evaluated once for each edit.
@@ -330,10 +352,8 @@ impl<'a> LayoutTurn<'a> {
 
     /// Whether the shard map has the CAs and the access that the keyspace shall have.
     fn has_authorities(&self) -> bool {
-        self.keyspace().is_some_and(|keyspace| {
-            self.observed.client_authorities.as_ref() == Ok(&keyspace.client_authorities)
-                && (self.observed.access.is_none() || self.observed.access == keyspace.access)
-        })
+        let has_them = |keyspace| access::plan_alone(&self.observed, keyspace).steps.is_empty();
+        self.observed.client_authorities.is_ok() && self.keyspace().is_some_and(has_them)
     }
 
     fn tls_mode(&self) -> Option<TlsMode> {
@@ -379,6 +399,16 @@ impl<'a> LayoutTurn<'a> {
             .is_some_and(|cluster| !cluster.paused && !cluster.deleting);
         let owns = taken(&self.layout.name, &self.observed.claims).is_none();
         runs && owns && !self.layout.deleting && matches!(self.observed.layout, Seen::Layout(_))
+    }
+
+    /// Whether the layout was edited while it waited for its turn. Call this before a step.
+    async fn is_outdated(&self, record: &mut LayoutRecord, is_cached: bool) -> Result<bool, Error> {
+        record.version = None;
+        if !is_cached {
+            return Ok(false);
+        }
+        let latest = turn::latest(self.context, &DeserializeGuard(Ok(self.raw.clone()))).await?;
+        Ok(latest.and_then(|latest| latest.resource_version()) != self.raw.resource_version())
     }
 
     async fn plan_and_execute(
@@ -427,18 +457,8 @@ impl<'a> LayoutTurn<'a> {
             None => self.plan().await?,
         };
         let has_steps = !planned.steps.is_empty() || tenant_step.is_some();
-        if has_steps {
-            // The layout may have been edited while it waited for its turn.
-            let guarded = DeserializeGuard(Ok(self.raw.clone()));
-            let is_outdated = is_cached
-                && turn::latest(context, &guarded)
-                    .await?
-                    .and_then(|latest| latest.resource_version())
-                    != record.version;
-            record.version = None;
-            if is_outdated {
-                return Ok(NextTurn::Soon);
-            }
+        if has_steps && self.is_outdated(record, is_cached).await? {
+            return Ok(NextTurn::Soon);
         }
         let refused = act::run(
             context,
@@ -455,7 +475,7 @@ impl<'a> LayoutTurn<'a> {
         let refused = refused?;
         let obstacle = planned.obstacle.as_ref();
         let is_blocked = refused.is_some() || obstacle.is_some();
-        let has_put_access = is_blocked && has_chosen && self.put_access_alone(record).await?;
+        let has_put_access = is_blocked && has_chosen && self.put_access_alone(record, is_cached).await?;
         let is_held =
             obstacle.is_some_and(|one| Reason::includes(&[Reason::Paused, Reason::UpgradePending], one.reason));
         if self.layout.deleting && !is_held && refused.is_none() {
@@ -480,6 +500,12 @@ impl<'a> LayoutTurn<'a> {
                 .or(self.retire_users(record).await)
                 .or(pending)
                 .or_else(|| self.awaited_secret());
+        }
+        let has_users = missing.as_ref().is_none_or(|one| one.reason != Reason::UsersRefused)
+            && (self.raw.spec.auth.is_some() || self.status.users.is_empty());
+        let is_in_force = has_chosen && has_users && self.has_authorities() && unconfirmed.is_none();
+        if is_in_force && self.own_keyspace().is_some() {
+            self.confirm_access(record).await?;
         }
         let assessment = self.judge(
             &planned,

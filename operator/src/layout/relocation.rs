@@ -6,8 +6,7 @@ use std::time::Instant;
 
 use althing_admin::migration::{Departure, DeparturePhase};
 use althing_admin::tenants::{TenantPhase, parse_state_id};
-use althing_crds::latest::ShardLayout;
-use althing_crds::{ValidatedCluster, names};
+use althing_crds::{ShardLayout, ValidatedCluster, names};
 use althing_plan::Reason;
 use k8s_openapi::api::core::v1::{Secret, Service};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -64,7 +63,7 @@ pub(super) async fn follow(
             return Ok(NextTurn::Soon);
         };
         if raw.metadata.deletion_timestamp.is_some() && (state.is_some() || target.snapshot.cluster.is_none()) {
-            set_finalizer(context, raw, false).await?;
+            set_finalizer(context, raw, names::FINALIZER_KEYSPACE, false).await?;
             return Ok(NextTurn::Regular);
         }
         let message = format!(

@@ -3,7 +3,7 @@
 //! meta group.
 
 use althing_admin::ClusterClients;
-use althing_crds::latest::Revocation;
+use althing_crds::Revocation;
 use althing_plan::Reason;
 use althing_plan::layout::Obstacle;
 use althing_plan::model::Ordinal;

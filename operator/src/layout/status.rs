@@ -1,6 +1,6 @@
 //! Computes and writes the status of a layout, whatever the outcome of the reconciliation.
 
-use althing_crds::latest::ShardLayout;
+use althing_crds::ShardLayout;
 use althing_plan::grace::ConditionHistory;
 use althing_plan::layout::{LayoutAssessment, LayoutPlan, Obstacle, Seen, assess_layout, changes};
 use althing_plan::{ConditionKind, ConditionState, ConditionStatus, Reason, status};
@@ -30,16 +30,14 @@ pub(super) async fn write(
         .layout(&namespace, cluster, &raw.name_any(), &assessment.conditions);
     let old = raw.status.clone().unwrap_or_default();
     let endpoint = turn.and_then(|turn| super::endpoint(raw, turn.keyspace()?));
-    let mut new = turn.map_or(&old, |turn| &turn.status).clone();
-    new.base = status::layout(
-        &old,
+    let mut new = status::layout(
+        turn.map_or(&old, |turn| &turn.status),
         assessment,
         endpoint,
         raw.meta().generation,
         &Time(Timestamp::now()),
     );
     if let Some(turn) = turn {
-        new.passwords_version.clone_from(&turn.status.passwords_version);
         let binding = turn.binding();
         binding.describe(&mut new);
         if matches!(turn.observed.layout, Seen::Layout(_)) {

@@ -1,8 +1,7 @@
 //! Reads the state of volume claims. Pure.
 
 use althing_crds::{Bytes, names};
-use althing_plan::UnboundClaim;
-use althing_plan::model::Volume;
+use althing_plan::model::{UnboundClaim, Volume};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use althing_crds::RaftCluster;
-use althing_plan::UnreachableCause;
+use althing_plan::model::UnreachableCause;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::ListParams;

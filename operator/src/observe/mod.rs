@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use althing_admin::tenants::TenantList;
 use althing_admin::withdrawal::WithdrawalPhase;
 use althing_crds::{KeyspaceSummary, RaftCluster, ValidatedCluster, names};
-use althing_plan::model::{Observed, Ordinal, Slot, Trial, Volume, Workload};
-use althing_plan::{ClusterState, EnlargedVolumes, UnreachableCause};
+use althing_plan::EnlargedVolumes;
+use althing_plan::model::{Observed, Ordinal, Slot, Trial, UnreachableCause, Volume, Workload};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 
@@ -31,7 +31,7 @@ pub(crate) use pods::{has_files, has_tls, refuses_format};
 /// The planner's input, and the objects that the steps change.
 #[derive(Clone, Debug)]
 pub(crate) struct ObservedCluster {
-    pub(crate) observed: ClusterState,
+    pub(crate) observed: Observed,
     /// With the sizes that the claims have now.
     pub(crate) enlarged: EnlargedVolumes,
     pub(crate) pods: BTreeMap<Ordinal, Pod>,
@@ -169,7 +169,7 @@ pub(crate) fn observe(
             workload_hash: trial.workload_hash,
         })
     });
-    let mut observed = ClusterState::from(Observed {
+    let mut observed = Observed {
         cluster_id: status.cluster_id,
         bootstrapped: status.bootstrapped,
         trial,
@@ -180,7 +180,8 @@ pub(crate) fn observe(
         places: answers.places,
         writes_refused: answers.writes_refused,
         told_hours: None,
-    });
+        ..Observed::default()
+    };
     observed.namespace.clone_from(&cluster.namespace);
     observed.silent_groups = answers.silent_groups;
     observed.conditions = answers.conditions;

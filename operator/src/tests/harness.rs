@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use althing_crds::latest::ShardLayout;
-use althing_crds::{RaftBackupSchedule, RaftCluster, RaftRecovery};
+use althing_crds::{RaftBackupSchedule, RaftCluster, RaftRecovery, ShardLayout};
 use clap::Parser;
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;

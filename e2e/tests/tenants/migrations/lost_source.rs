@@ -186,7 +186,11 @@ fn a_new_layout_does_not_get_a_tenant_that_was_purged_at_the_target(mut switch: 
         &layout,
         json!({"spec": {"deletionPolicy": "Delete", "deletionGraceSeconds": 0}}),
     );
-    await_object(site, LAYOUT, NAME, |layout| layout["metadata"]["finalizers"].is_array());
+    await_object(site, LAYOUT, NAME, |layout| {
+        layout["metadata"]["finalizers"]
+            .to_string()
+            .contains("althing.dev/keyspace")
+    });
     remove(site, LAYOUT, NAME);
     switch.return_alone();
     await_reason(site, MIGRATION, "move", "Moved");

@@ -46,25 +46,6 @@ fn keys(status: &KeyspaceStatus) -> u64 {
     status.shards.iter().map(|shard| shard.keys).sum()
 }
 
-/// The settings of a keyspace, as a request that changes none of them.
-#[must_use]
-pub fn settings(status: KeyspaceStatus) -> KeyspaceRequest {
-    KeyspaceRequest {
-        access: status.effective_access(),
-        shards: status.desired_shards,
-        max_shards: status.autoscales_to(),
-        replicas: status.replicas,
-        partitioning: Some(status.partitioning),
-        port: status.port,
-        quota_bytes: status.quota_bytes,
-        reads: status.reads,
-        limits: status.limits,
-        loading: false,
-        client_authorities: status.client_authorities,
-        retention_seconds: status.retention.map(|retention| retention.seconds),
-    }
-}
-
 impl AdminTarget {
     pub(super) fn failed(&self, why: impl ToString) -> BackupError {
         BackupError::Load {
@@ -285,7 +266,7 @@ impl Target for AdminTarget {
                     return Err(self.failed(format!("it has {keys} keys; load a new one (--keyspace NAME)")));
                 }
                 self.check_load(&status)?;
-                settings(status)
+                status.settings()
             }
         };
         let made = self.close(request).await?;

@@ -211,7 +211,7 @@ async fn backup(args: &Backup, kubernetes: &Kubernetes) -> Result<(), Error> {
         && let Ok((found, layouts)) = kubernetes.cluster(&cluster).await
     {
         let undeclared = found.status.into_iter().flat_map(|status| status.undeclared_keyspaces);
-        let declared = layouts.into_iter().map(|layout| layout.spec.base.keyspace);
+        let declared = layouts.into_iter().map(|layout| layout.spec.keyspace);
         super::warn_of_left_out(&spec.keyspace, declared.chain(undeclared.map(|keyspace| keyspace.name)));
     }
     let name = object_name(&cluster);

@@ -11,7 +11,6 @@ use althing_backup::format::Key;
 use althing_backup::history::ClusterHistory;
 use althing_backup::owners::{Folder, name_of};
 use althing_backup::storage::Storage;
-use althing_backup::target::admin::settings;
 use althing_backup::work::restore::{REVISION_JUMP, clock_time};
 use althing_backup::{BackupError, Revision};
 use althing_crds::names::DEFAULT_KEYSPACE;
@@ -54,7 +53,7 @@ fn declared(keyspace: &KeyspaceStatus) -> Option<KeyspaceRequest> {
         partitioning: Some(Partitioning::Range { split_keys: Vec::new() }),
         ..KeyspaceRequest::default()
     };
-    Some(settings(keyspace.clone())).filter(|layout| *layout != initial)
+    Some(keyspace.settings()).filter(|layout| *layout != initial)
 }
 
 /// Whether an interrupted restore has finished this keyspace: only a load makes revisions jump so far.
@@ -148,7 +147,7 @@ async fn pending_loads(
         let layout = find(name)
             .and_then(declared)
             .or(saved)
-            .or_else(|| find(name).cloned().map(settings));
+            .or_else(|| find(name).map(|keyspace| keyspace.settings()));
         loads.push(PendingLoad {
             reach: reach.of_keyspace(name),
             layout: layout.unwrap_or_default(),

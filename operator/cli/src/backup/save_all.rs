@@ -10,7 +10,7 @@ use althing_backup::cluster_index::{ClusterIndex, IndexedKeyspace};
 use althing_backup::manifest::Mark;
 use althing_backup::source::Source;
 use althing_backup::storage::Storage;
-use althing_backup::target::admin::{AdminTarget, settings};
+use althing_backup::target::admin::AdminTarget;
 use althing_backup::writers::BackupWriter;
 use althing_crds::names::DEFAULT_KEYSPACE;
 use futures::StreamExt;
@@ -73,7 +73,7 @@ async fn with_layouts(cluster: &AdminTarget) -> Result<(TenantList, Vec<Keyspace
         let layouts = list
             .tenants
             .iter()
-            .map(|tenant| keyspaces.remove(&tenant.name).map(settings));
+            .map(|tenant| keyspaces.remove(&tenant.name).map(|keyspace| keyspace.settings()));
         if let Some(layouts) = layouts.collect() {
             return Ok((list, layouts));
         }

@@ -22,8 +22,7 @@ mod why;
 
 use std::time::Duration;
 
-use althing_crds::RaftCluster;
-use althing_crds::latest::ShardLayout;
+use althing_crds::{RaftCluster, ShardLayout};
 use k8s_openapi::jiff::Timestamp;
 
 use self::args::{DayTwo, Unusual};

@@ -1,7 +1,7 @@
 //! `althing split`: busy shards are split at the keys that the status of their layout suggests.
 
 use althing_admin::text::read_key;
-use althing_crds::latest::ShardLayout;
+use althing_crds::ShardLayout;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};

@@ -2,9 +2,8 @@
 
 use althing_admin::migration::DeparturePhase;
 use althing_admin::tenants::{TenantList, TenantPhase, state_id};
-use althing_crds::RaftCluster;
-use althing_crds::latest::ShardLayout;
 use althing_crds::names::DEFAULT_KEYSPACE;
+use althing_crds::{RaftCluster, ShardLayout};
 use althing_plan::view::leader;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;

@@ -1,7 +1,6 @@
 //! Finds out which members serve the wanted keys. Pure.
 
-use althing_crds::RaftCluster;
-use althing_crds::latest::ShardLayout;
+use althing_crds::{RaftCluster, ShardLayout};
 use kube::ResourceExt;
 
 use crate::args::{Credentials, Kv};
@@ -122,14 +121,11 @@ mod tests {
             members: vec![member(0, false), member(1, true), member(2, true)],
             ..RaftClusterStatus::default()
         });
-        layouts[1].status = Some(
-            ShardLayoutStatus {
-                revisions: events.then(|| "Dense".to_owned()),
-                endpoint: events.then(|| "127.0.0.1:2479".to_owned()),
-                ..ShardLayoutStatus::default()
-            }
-            .into(),
-        );
+        layouts[1].status = Some(ShardLayoutStatus {
+            revisions: events.then(|| "Dense".to_owned()),
+            endpoint: events.then(|| "127.0.0.1:2479".to_owned()),
+            ..ShardLayoutStatus::default()
+        });
         (clusters, layouts)
     }
 

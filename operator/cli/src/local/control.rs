@@ -5,8 +5,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use althing_crds::latest::ShardLayout;
-use althing_crds::{DeletionPolicy, RaftCluster};
+use althing_crds::{DeletionPolicy, RaftCluster, ShardLayout};
 use axum::extract::{DefaultBodyLimit, Path as UrlPath, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};

@@ -5,8 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use althing_crds::RaftCluster;
-use althing_crds::latest::ShardLayout;
+use althing_crds::{RaftCluster, ShardLayout};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use kube::{Resource, ResourceExt};
 

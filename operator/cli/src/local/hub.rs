@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use althing_crds::latest::{ShardLayout, ShardLayoutStatus};
-use althing_crds::{DeletionPolicy, RaftCluster, RaftClusterStatus};
+use althing_crds::{DeletionPolicy, RaftCluster, RaftClusterStatus, ShardLayout, ShardLayoutStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use tokio::sync::{Notify, watch};

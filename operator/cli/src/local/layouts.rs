@@ -7,8 +7,9 @@ use althing_admin::client::AdminError;
 use althing_admin::conditions::Conditions;
 use althing_admin::tenants::TenantList;
 use althing_admin::{Problem, ProblemReason};
-use althing_crds::latest::{ShardLayout, ShardLayoutStatus};
-use althing_crds::{DeletionPolicy, KeyspaceSummary, ValidatedCluster, ValidatedLayout, names};
+use althing_crds::{
+    DeletionPolicy, KeyspaceSummary, ShardLayout, ShardLayoutStatus, ValidatedCluster, ValidatedLayout, names,
+};
 use althing_plan::Reason;
 use althing_plan::grace::ConditionHistory;
 use althing_plan::layout::ownership::{LayoutClaim, rivals};
@@ -269,8 +270,7 @@ impl Round<'_> {
         };
         history.soften_layout(&mut assessment.conditions);
         let endpoint = endpoint(&layout, &self.ports);
-        let mut status = before.clone();
-        status.base = status::layout(before, &assessment, Some(endpoint), raw.metadata.generation, self.now);
+        let mut status = status::layout(before, &assessment, Some(endpoint), raw.metadata.generation, self.now);
         Binding::new(raw, &observed, &self.tenants).describe(&mut status);
         self.tell(name, &layout, before, &status, look);
         look.statuses.insert(name.to_owned(), status);

@@ -1,7 +1,6 @@
 //! The fields that local mode cannot carry out, and whose absence would open or lose data. Pure.
 
-use althing_crds::latest::ShardLayout;
-use althing_crds::{RaftCluster, TlsMode};
+use althing_crds::{RaftCluster, ShardLayout, TlsMode};
 
 const RESTORE: &str = "spec.restoreFrom needs Kubernetes; leave it out, and run `althing restore`";
 

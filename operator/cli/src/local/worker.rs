@@ -10,7 +10,7 @@ use althing_admin::NodeStatus;
 use althing_crds::{RaftClusterStatus, Retention, ValidatedCluster};
 use althing_plan::grace::ConditionHistory;
 use althing_plan::model::{Desired, Observed, Ordinal, Plan, Slot, Volume, Workload};
-use althing_plan::{ClusterPlan, ClusterState, assess_cluster, explain, plan_cluster, view};
+use althing_plan::{assess, explain, plan, view};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -219,7 +219,7 @@ impl Worker {
         self.tick(&cluster)?;
         let observed = self.observe().await?;
         let desired = Desired::new(&cluster, workload_hash(&cluster, &self.shared.program));
-        let planned = plan_cluster(&desired, &observed);
+        let planned = plan(&desired, &observed);
         let outcome = self.carry_out(&desired, &observed, &planned).await;
         self.tick(&cluster)?;
         let now = Time(Timestamp::now());
@@ -235,7 +235,7 @@ impl Worker {
         Ok(Turn::Again(pause(busy, self.unchanged)))
     }
 
-    async fn observe(&self) -> Result<ClusterState, Error> {
+    async fn observe(&self) -> Result<Observed, Error> {
         let layout = self.shared.hub.layout();
         let mut slots = BTreeMap::new();
         let mut probes = Vec::new();
@@ -295,7 +295,7 @@ impl Worker {
             }
             None => (None, None),
         };
-        let mut state = ClusterState::from(Observed {
+        let mut state = Observed {
             cluster_id: self.memory.status.cluster_id.clone(),
             bootstrapped: self.memory.status.bootstrapped,
             trial: None,
@@ -307,7 +307,8 @@ impl Worker {
             groups: view::groups(all()),
             writes_refused: layout.as_ref().and_then(view::writes_refused),
             places: layout.as_ref().map(view::places),
-        });
+            ..Observed::default()
+        };
         for (ordinal, status) in &statuses {
             if !status.not_ready_reason.is_empty() {
                 let listed = asker.member_conditions(&status.admin_url, PROBE).await;
@@ -387,12 +388,12 @@ impl Worker {
         &mut self,
         declared: &Declared,
         desired: &Desired,
-        observed: &ClusterState,
-        planned: &ClusterPlan,
+        observed: &Observed,
+        planned: &Plan,
         look: Look,
         now: &Time,
     ) -> Result<(), Error> {
-        let mut assessment = assess_cluster(desired, observed, planned).assessment;
+        let mut assessment = assess(desired, observed, planned);
         let generation = declared.cluster.metadata.generation;
         let history = ConditionHistory {
             conditions: &self.before.status.conditions,
@@ -407,7 +408,7 @@ impl Worker {
         let observed = Observed {
             cluster_id: self.memory.status.cluster_id.clone(),
             bootstrapped: self.memory.status.bootstrapped,
-            ..observed.observed.clone()
+            ..observed.clone()
         };
         let mut cluster_status = status::cluster(
             &desired.name,

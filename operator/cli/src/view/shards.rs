@@ -1,7 +1,6 @@
 //! Renders keyspaces, shards and operations from the status of layouts.
 
-use althing_crds::latest::{ShardLayout, ShardLayoutStatus};
-use althing_crds::{LayoutOperation, RaftCluster, ShardState};
+use althing_crds::{LayoutOperation, RaftCluster, ShardLayout, ShardLayoutStatus, ShardState};
 use kube::ResourceExt;
 use serde_json::{Value, json};
 

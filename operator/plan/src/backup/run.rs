@@ -617,6 +617,7 @@ fn clean(wanted: &Wanted, observed: &RunObserved, end: RunPlan) -> RunPlan {
 fn closed(present: &KeyspaceStatus) -> KeyspaceRequest {
     KeyspaceRequest {
         loading: true,
-        ..crate::layout::unchanged(present)
+        access: None,
+        ..present.settings()
     }
 }

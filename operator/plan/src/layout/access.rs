@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 
 use althing_admin::{ClusterClients, KeyspaceAccess, KeyspaceRequest, KeyspaceStatus};
-use althing_crds::latest::ShardLayout;
-use althing_crds::names;
+use althing_crds::{ShardLayout, names};
 
-use super::{LayoutObserved, LayoutPlan, LayoutStep, unchanged};
+use super::{LayoutObserved, LayoutPlan, LayoutStep};
 
 /// The Secrets that get a layout's credentials: its own by its name, and those of `spec.deliverTo` as `NAMESPACE/NAME`.
 #[must_use]
@@ -101,7 +100,7 @@ pub fn plan_alone(observed: &LayoutObserved, present: &KeyspaceStatus) -> Layout
     let request = KeyspaceRequest {
         client_authorities: client_authorities.clone(),
         access: observed.access.clone(),
-        ..unchanged(present)
+        ..present.settings()
     };
     LayoutPlan::step(LayoutStep::Put(Box::new(request)), "who may use it has changed")
 }

@@ -12,8 +12,6 @@ pub mod ownership;
 mod request;
 pub mod tenant;
 
-pub(crate) use request::unchanged;
-
 use crate::Reason;
 use althing_admin::{KeyspaceAccess, KeyspaceRequest, KeyspaceState, KeyspaceStatus, LayoutStatus};
 use althing_crds::names::DEFAULT_KEYSPACE;

@@ -33,24 +33,6 @@ pub fn request(desired: &ValidatedLayout) -> KeyspaceRequest {
     }
 }
 
-/// The request that leaves a keyspace as it is.
-pub(crate) fn unchanged(present: &KeyspaceStatus) -> KeyspaceRequest {
-    KeyspaceRequest {
-        shards: present.desired_shards,
-        max_shards: present.autoscales_to(),
-        replicas: present.replicas,
-        partitioning: Some(present.partitioning.clone()),
-        port: present.port,
-        quota_bytes: present.quota_bytes,
-        reads: None,
-        limits: present.limits,
-        loading: false,
-        client_authorities: present.client_authorities.clone(),
-        access: None,
-        retention_seconds: present.retention.map(|retention| retention.seconds),
-    }
-}
-
 fn limits(declared: ValidatedLimits) -> KeyspaceLimits {
     KeyspaceLimits {
         requests_per_second: declared.requests_per_second,

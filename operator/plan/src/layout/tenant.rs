@@ -3,9 +3,8 @@
 use althing_admin::conditions::{KeyspaceCondition, legacy};
 use althing_admin::migration::DeparturePhase;
 use althing_admin::tenants::{TenantInfo, TenantList, TenantPhase, parse_state_id, state_id};
-use althing_crds::DeletionPolicy;
-use althing_crds::latest::{ShardLayout, ShardLayoutStatus};
 use althing_crds::names::DEFAULT_KEYSPACE;
+use althing_crds::{DeletionPolicy, ShardLayout, ShardLayoutStatus};
 use k8s_openapi::jiff::Timestamp;
 
 use super::{LayoutObserved, LayoutPlan, LayoutStep, Obstacle, Seen, access, ownership};

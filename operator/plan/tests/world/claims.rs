@@ -1,7 +1,7 @@
 //! The volume claims of the model cluster: their classes, sizes and annotations.
 
-use althing_plan::model::Ordinal;
-use althing_plan::{ClusterState, EnlargedVolumes, UnboundClaim};
+use althing_plan::EnlargedVolumes;
+use althing_plan::model::{Observed, Ordinal, UnboundClaim};
 
 use super::World;
 
@@ -55,7 +55,7 @@ impl World {
         self.enlarged.update(sizes, members, DECLARED_SIZE);
     }
 
-    pub(super) fn observe_claims(&self, state: &mut ClusterState) {
+    pub(super) fn observe_claims(&self, state: &mut Observed) {
         for (ordinal, disk) in &self.disks {
             if disk.claim.evacuate {
                 state.evacuating.insert(*ordinal);

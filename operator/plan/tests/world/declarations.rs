@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use althing_plan::model::{Held, Ordinal, Slot, Trial};
-use althing_plan::{ClusterState, Reason};
+use althing_plan::Reason;
+use althing_plan::model::{Held, Observed, Ordinal, Slot, Trial};
 
 use super::World;
 
@@ -30,7 +30,7 @@ impl World {
     }
 
     /// Asks whether the declared pod would be taken, and the one that has served last.
-    pub(super) fn dry_run(&mut self, state: &mut ClusterState) {
+    pub(super) fn dry_run(&mut self, state: &mut Observed) {
         let (declared, served) = (&self.desired.workload_hash, self.desired.served_hash.as_ref());
         state.is_served_refused = served.is_some_and(|served| self.exceeds_quota(served));
         let is_new = served.is_some() || self.pods.values().any(|pod| pod.hash != *declared);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use althing_plan::model::{MemberId, Ordinal};
-use althing_plan::{min_available, plan_cluster};
+use althing_plan::{min_available, plan};
 
 use super::World;
 
@@ -36,7 +36,7 @@ impl World {
     /// Has the operator write its budget, and then tries to evict a pod. Returns whether it has gone.
     pub(crate) fn evict(&mut self, ordinal: Ordinal) -> bool {
         let state = self.state();
-        let needed = min_available(&self.desired, &state, &plan_cluster(&self.desired, &state));
+        let needed = min_available(&self.desired, &state, &plan(&self.desired, &state));
         self.balance_onto(ordinal);
         if self.disks.get(&ordinal).is_none_or(|disk| disk.away.is_some()) {
             return false;

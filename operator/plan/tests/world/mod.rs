@@ -11,10 +11,10 @@ mod votes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use althing_plan::model::{Consensus, Desired, Group, MemberId, Observed, Ordinal, Slot, Step, Trial};
-use althing_plan::{
-    ClusterPlan, ClusterState, ConditionState, EnlargedVolumes, UnreachableCause, explain, plan_cluster,
+use althing_plan::model::{
+    Consensus, Desired, Group, MemberId, Observed, Ordinal, Plan, Slot, Step, Trial, UnreachableCause,
 };
+use althing_plan::{ConditionState, EnlargedVolumes, explain, plan};
 use expect_test::Expect;
 
 pub(crate) use claims::{Claim, DECLARED_SIZE, MISSING_CLASS};
@@ -310,12 +310,13 @@ impl World {
                 (Some(shards), Some(config)) if config.leader.is_some() => Some(shards.places(config.names.keys())),
                 (Some(_) | None, Some(_) | None) => None,
             },
+            ..Observed::default()
         }
     }
 
     /// Observes as the operator does: only the shard map tells of silent groups, and pods are tried in a dry run.
-    pub(crate) fn state(&mut self) -> ClusterState {
-        let mut state = ClusterState::from(self.observe());
+    pub(crate) fn state(&mut self) -> Observed {
+        let mut state = self.observe();
         state.namespace = Some("n".to_owned());
         let (reported, silent) = std::mem::take(&mut state.groups)
             .into_iter()
@@ -543,9 +544,9 @@ impl World {
     }
 
     /// Plans, and executes at most `limit` steps before a crash.
-    pub(crate) fn turn(&mut self, limit: usize) -> ClusterPlan {
+    pub(crate) fn turn(&mut self, limit: usize) -> Plan {
         let state = self.state();
-        let plan = plan_cluster(&self.desired, &state);
+        let plan = plan(&self.desired, &state);
         if let Some(shards) = self
             .shards
             .as_mut()
@@ -585,7 +586,7 @@ impl World {
         let mut story = Vec::new();
         for _ in 0..600.max(4 * self.disks.len().max(self.desired.members as usize)) {
             let state = self.state();
-            let told = explain(&self.desired, &state, &plan_cluster(&self.desired, &state));
+            let told = explain(&self.desired, &state, &plan(&self.desired, &state));
             let plan = self.turn(usize::MAX);
             story.extend(told);
             if plan.done {
@@ -604,7 +605,7 @@ impl World {
         let mut text = String::new();
         for turn in 1..=turns {
             let state = self.state();
-            let told = explain(&self.desired, &state, &plan_cluster(&self.desired, &state));
+            let told = explain(&self.desired, &state, &plan(&self.desired, &state));
             self.turn(usize::MAX);
             text.push_str(&format!("turn {turn}\n"));
             for line in told {

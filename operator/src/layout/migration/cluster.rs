@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use althing_admin::migration::{DepartureAction, MigrationState};
-use althing_crds::latest::ShardLayout;
-use althing_crds::{RaftCluster, TlsMode, names};
+use althing_crds::{RaftCluster, ShardLayout, TlsMode, names};
 use althing_plan::Reason;
 use althing_plan::layout::Obstacle;
 use althing_plan::migration::state;

@@ -11,8 +11,7 @@ use std::time::{Duration, Instant};
 use althing_admin::migration::{DepartureAction, SWITCH_SECONDS};
 use althing_admin::staging::{SWAP_PATH, SwapRequest};
 use althing_admin::tenants::{Order, OrderState, TenantPhase};
-use althing_crds::latest::ShardLayout;
-use althing_crds::{KeyspaceMigration, KeyspaceMigrationStatus, MigrationPhase, MigrationSwitch, names};
+use althing_crds::{KeyspaceMigration, KeyspaceMigrationStatus, MigrationPhase, MigrationSwitch, ShardLayout, names};
 use althing_plan::Reason;
 use althing_plan::backup::run::JobSeen;
 use althing_plan::layout::Obstacle;
@@ -444,7 +443,7 @@ impl<'a> MigrationTurn<'a> {
     /// Returns whether the Job was as wanted.
     async fn keep_job(&self, wanted: &Job) -> Result<bool, Error> {
         if !self.has_finalizer() {
-            set_finalizer(self.context, &self.raw, true).await?;
+            set_finalizer(self.context, &self.raw, names::FINALIZER_KEYSPACE, true).await?;
         }
         match &self.job {
             Some(job)
@@ -483,7 +482,7 @@ impl<'a> MigrationTurn<'a> {
         self.context.layout_cache.migrations().leave(&self.key());
         self.delete_job().await?;
         if self.has_finalizer() {
-            set_finalizer(self.context, &self.raw, false).await?;
+            set_finalizer(self.context, &self.raw, names::FINALIZER_KEYSPACE, false).await?;
         }
         Ok(RARELY)
     }

@@ -149,6 +149,48 @@ async fn a_refused_edit_holds_no_withdrawal_back() {
 }
 
 #[tokio::test]
+async fn a_layout_that_is_edited_and_deleted_behind_the_operators_back_withdraws_before_it_goes() {
+    for (network, is_revoked) in [(135, false), (138, true)] {
+        let mut harness = cluster(network, 1).await;
+        let [both, one] = [&["first", "second"][..], &["second"]].map(|secrets| to(&harness, secrets));
+        apply(&mut harness, "blue", json!({"deliverTo": both})).await;
+        let given = certificate(&harness, "first");
+        harness.edit("shardlayouts", "blue", |raw| match is_revoked {
+            true => raw["spec"]["tls"] = json!({"revokedAt": "today"}),
+            false => raw["spec"]["deliverTo"] = one,
+        });
+        harness.delete("shardlayouts", "blue");
+        harness.restart();
+        rounds(&mut harness, 6).await;
+        assert_eq!(harness.names("shardlayouts"), [""; 0]);
+        assert!(!opens(&harness, "blue", &given) && opens(&harness, "blue", &certificate(&harness, "second")));
+        assert_eq!(harness.group().rows.committed_revocations, 1);
+    }
+}
+
+#[tokio::test]
+async fn only_an_edit_of_access_keeps_a_deleted_layout_while_its_cluster_does_nothing() {
+    let mut harness = cluster(139, 1).await;
+    for name in ["blue", "green"] {
+        apply(&mut harness, name, json!({"admitClusterClients": true})).await;
+    }
+    harness.edit("raftclusters", "orders", |raw| raw["spec"]["paused"] = json!(true));
+    harness.edit("shardlayouts", "blue", |raw| {
+        raw["spec"]["admitClusterClients"] = json!(false)
+    });
+    harness.edit("shardlayouts", "green", |raw| raw["spec"]["quota"] = json!("1Gi"));
+    for name in ["blue", "green"] {
+        delete(&mut harness, name).await;
+    }
+    assert_eq!(harness.names("shardlayouts"), ["blue"]);
+    assert_eq!(harness.layout_condition("blue", "Ready").1, "Paused");
+    harness.edit("raftclusters", "orders", |raw| raw["spec"]["paused"] = json!(false));
+    rounds(&mut harness, 6).await;
+    assert_eq!(harness.names("shardlayouts"), [""; 0]);
+    assert_eq!(access(&harness, "blue").cluster_clients, ClusterClients::Refused);
+}
+
+#[tokio::test]
 async fn a_layout_with_only_a_port_has_a_ca_of_its_own_and_admits_the_clusters_clients_only_while_it_says_so() {
     let mut harness = cluster(116, 1).await;
     assert_eq!(apply(&mut harness, "green", json!({"port": 2579})).await, "AsDeclared");

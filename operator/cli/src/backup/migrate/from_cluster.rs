@@ -8,7 +8,7 @@ use althing_admin::migration::{
 };
 use althing_admin::staging::{FreezeRequest, StageRequest};
 use althing_admin::tenants::{OrderState, TenantPhase, state_id};
-use althing_backup::target::admin::{AdminTarget, settings};
+use althing_backup::target::admin::AdminTarget;
 use althing_backup::{LoginNeed, Source};
 use indicatif::HumanCount;
 use k8s_openapi::jiff::Timestamp;
@@ -147,7 +147,7 @@ async fn layout(source: &AdminTarget, port: Option<u16>) -> Result<KeyspaceReque
     let present = source
         .status()
         .await?
-        .map(settings)
+        .map(|keyspace| keyspace.settings())
         .ok_or_else(|| Failure::new("the source has dropped the keyspace"))?;
     Ok(KeyspaceRequest {
         port: port.or(present.port),

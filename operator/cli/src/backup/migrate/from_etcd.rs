@@ -8,7 +8,6 @@ use althing_admin::tenants::{OrderState, TenantPhase};
 use althing_backup::source::etcd::EtcdSource;
 use althing_backup::source::fence::{EtcdFence, FenceRecord};
 use althing_backup::source::lease_keeper::LeaseKeeper;
-use althing_backup::target::admin::settings;
 use althing_backup::{Revision, Source};
 use serde_json::json;
 
@@ -115,7 +114,7 @@ impl Migration<'_> {
             .target
             .status()
             .await?
-            .map_or_else(|| self.target.request.clone(), settings);
+            .map_or_else(|| self.target.request.clone(), |keyspace| keyspace.settings());
         layout.port = self.args.port.or(layout.port);
         Ok(self.target.close(layout).await?.id)
     }

@@ -1,20 +1,37 @@
-//! The successors of [`Observed`] and [`Plan`].
+//! What an executor has observed of a cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::ops::{Deref, DerefMut};
 
 use althing_admin::conditions::{MemberCondition, MemberConditionKind, legacy};
 
-use crate::advice::Advice;
-use crate::model::{Group, MemberId, Observed, Ordinal, Plan};
+use super::{Consensus, Group, MemberId, Ordinal, Place, Slot, Trial};
 
-/// All that an executor has observed.
+/// What the executor observed before planning.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
-pub struct ClusterState {
-    /// Pods, volumes, and the members' responses.
-    pub observed: Observed,
+pub struct Observed {
+    /// The cluster id, sixteen hex digits. The status has it before the first bootstrap request.
+    pub cluster_id: Option<String>,
+    /// Whether the status says that the cluster exists. Once true, the cluster is never bootstrapped again.
+    pub bootstrapped: bool,
+    /// The member that tries a new declaration before the others, as the status says.
+    pub trial: Option<Trial>,
+    /// Every ordinal that has a pod, process or volume.
+    pub slots: BTreeMap<Ordinal, Slot>,
+    /// Volumes from before this declaration of the cluster. They may hold a cluster, so their members must answer
+    /// before anything is bootstrapped.
+    pub retained: BTreeSet<Ordinal>,
+    /// The configuration as the leader reports it; `None` without a leader.
+    pub consensus: Option<Consensus>,
+    /// Every Raft group that a member has reported, by number, and so the members' own group.
+    pub groups: BTreeMap<u64, Group>,
+    /// The replicas on each member; `None` without a leader, or if members of this version have only one group.
+    pub places: Option<BTreeMap<MemberId, Place>>,
+    /// Why no keyspace accepts puts; `None` if one does.
+    pub writes_refused: Option<String>,
+    /// The hours within which a volume is full, as the status tells them; `None`: it does not. Forecasts vary, and the status
+    /// must not change with each.
+    pub told_hours: Option<u64>,
     /// The cluster's namespace, for commands; `None` outside Kubernetes.
     pub namespace: Option<String>,
     /// Shards that only the shard map knows of, because all their voters are silent.
@@ -31,7 +48,7 @@ pub struct ClusterState {
     pub conditions: BTreeMap<Ordinal, Vec<MemberCondition>>,
 }
 
-impl ClusterState {
+impl Observed {
     /// Whether the member is ready, and clients reach it.
     #[must_use]
     pub fn serves(&self, ordinal: Ordinal) -> bool {
@@ -70,29 +87,6 @@ impl ClusterState {
             state.groups.entry(id).or_insert(group);
         }
         state
-    }
-}
-
-impl From<Observed> for ClusterState {
-    fn from(observed: Observed) -> Self {
-        Self {
-            observed,
-            ..Self::default()
-        }
-    }
-}
-
-impl Deref for ClusterState {
-    type Target = Observed;
-
-    fn deref(&self) -> &Observed {
-        &self.observed
-    }
-}
-
-impl DerefMut for ClusterState {
-    fn deref_mut(&mut self) -> &mut Observed {
-        &mut self.observed
     }
 }
 
@@ -136,33 +130,4 @@ pub struct UnboundClaim {
     pub has_source: bool,
     /// Whether a new claim would be another one.
     pub is_outdated: bool,
-}
-
-/// What to do now, for the executor and for a person.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
-pub struct ClusterPlan {
-    /// Steps, waits and blocks.
-    pub plan: Plan,
-    /// The advice in the messages of those waits and blocks.
-    pub advice: Vec<Advice>,
-    /// The members that are to have the label `althing_crds::names::PLACE_EVACUATE` in the shard map.
-    pub evacuate: BTreeSet<MemberId>,
-}
-
-impl From<Plan> for ClusterPlan {
-    fn from(plan: Plan) -> Self {
-        Self {
-            plan,
-            ..Self::default()
-        }
-    }
-}
-
-impl Deref for ClusterPlan {
-    type Target = Plan;
-
-    fn deref(&self) -> &Plan {
-        &self.plan
-    }
 }
