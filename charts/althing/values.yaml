@@ -11,7 +11,7 @@ image:
 nodeImage:
   # Image name without tag.
   repository: localhost/althing-node
-  digests: {}        # by tag, such as {"0.1.0": sha256:...}
+  digests: {}        # by tag, such as {"0.2.0": sha256:...}
   pullPolicy: IfNotPresent  # image pull policy
   pullSecrets: []    # names of secrets, which must be in every cluster's namespace; spec.image.pullSecrets adds to them
   user: auto         # fixed: 65532; assigned: the platform assigns users per namespace, as OpenShift does; auto: detect

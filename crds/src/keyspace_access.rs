@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 /// A Secret that gets the keyspace's endpoint and client certificate.
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct SecretDelivery {
     /// Its namespace.
     #[schemars(length(max = 63), regex(pattern = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
@@ -27,7 +26,6 @@ pub struct SecretDelivery {
 
 /// A platform for hosted control planes.
 #[derive(JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum HostingPlatform {
     /// `etcd-client.crt`, `etcd-client.key` and `etcd-client-ca.crt`.
     HyperShift,
@@ -38,7 +36,6 @@ pub enum HostingPlatform {
 /// The users and roles of a keyspace. Others are deleted, but for root.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 #[x_kube(validation = Rule::new("self.users.all(user, user.roles.all(role, role == 'root' || self.roles.exists(known, known.name == role)))")
     .message("spec.auth.users names a role that is neither root nor in spec.auth.roles"))]
 pub struct KeyspaceAuth {
@@ -55,7 +52,6 @@ pub struct KeyspaceAuth {
 /// A user of a keyspace.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct KeyspaceUser {
     /// The user's name.
     #[schemars(length(min = 1, max = 63))]
@@ -73,7 +69,6 @@ pub struct KeyspaceUser {
 /// A role in a keyspace.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct KeyspaceRole {
     /// The role's name.
     #[schemars(length(min = 1, max = 63))]
@@ -87,7 +82,6 @@ pub struct KeyspaceRole {
 
 /// Access to the keys with a prefix.
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PrefixPermission {
     /// The prefix; empty for all keys.
     #[schemars(length(max = 1024))]

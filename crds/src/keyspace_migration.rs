@@ -41,7 +41,6 @@ use crate::JobPodTemplate;
     cel
 )]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 #[x_kube(
     validation = Rule::new("has(self.toCluster) != has(self.fromEtcd)")
         .message("spec takes exactly one of toCluster and fromEtcd"),
@@ -70,7 +69,6 @@ pub struct KeyspaceMigrationSpec {
 
 /// When a migration switches.
 #[derive(JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum MigrationSwitch {
     /// Not yet.
     #[default]
@@ -140,7 +138,6 @@ impl EtcdMigrationSource {
 /// Status of a `KeyspaceMigration`.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct KeyspaceMigrationStatus {
     /// How far it is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -183,7 +180,6 @@ pub struct KeyspaceMigrationStatus {
 
 /// How far a migration is.
 #[derive(JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum MigrationPhase {
     /// Nothing is being copied.
     Pending,

@@ -72,7 +72,7 @@ pub struct RaftClusterSpec {
     /// Version of the members' binary, the tag of their image. For a rollback, set the previous version.
     #[schemars(length(max = 64))]
     #[x_kube(validation = Rule::new("self.matches('^[0-9]+[.][0-9]+[.][0-9]+(-[0-9A-Za-z.-]+)?$')")
-        .message("spec.version must be a version such as 0.1.0 or 0.2.0-rc.1, without a leading v"))]
+        .message("spec.version must be a version such as 0.2.0 or 0.3.0-rc.1, without a leading v"))]
     pub version: String,
     /// Where the members' image comes from, if not from the operator's default.
     #[serde(default, skip_serializing_if = "Option::is_none")]

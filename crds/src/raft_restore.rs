@@ -114,7 +114,6 @@ pub struct RaftRestoreSpec {
 /// The consent to replace the keys of a keyspace.
 #[derive(schemars::JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct KeyspaceReplacement {
     /// The name of the keyspace, once more.
     #[schemars(length(min = 1, max = 40))]

@@ -261,7 +261,6 @@ pub struct ShardLayoutStatus {
 
 /// The backups of one tenant.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TenantBackup {
     /// The times that can be restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -274,7 +273,6 @@ pub struct TenantBackup {
 /// The removal of a client CA. The operator tells it to members that lag behind the meta group.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Revocation {
     /// The cluster that the numbers belong to.
     pub cluster_id: String,

@@ -118,7 +118,7 @@ fn a_version_has_three_numbers_and_no_v() {
         cluster_refused(
             "/spec/version",
             json!(version),
-            "spec.version must be a version such as 0.1.0",
+            "spec.version must be a version such as 0.2.0",
         );
     }
 }

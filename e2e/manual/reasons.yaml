@@ -22,7 +22,7 @@ sections:
       NoLeader: The meta group or a shard has no leader.
       NotObserved: The operator could not read the current state.
       ClusterNotFound ClusterDeleting: The referenced RaftCluster is missing, or being deleted.
-      NotSupported: The members are too old for this; raise `spec.version`.
+      NotSupported: Another installation of the operator has a cluster of the migration.
       Refused Conflict: The members rejected the request as invalid, or as conflicting with their current state.
       StepFailed StepRefused: The API server or a member rejected a step.
       NameTaken: An object that the operator needs to create belongs to another owner.
@@ -91,7 +91,7 @@ sections:
       TenantNotFound: The tenant of `spec.tenantUID` does not exist, and no empty one is created.
       TenantDiffers: Another tenant has the keyspace's name, or one that was given to other Secrets. The layout neither changes nor deletes it.
       RevocationPending: A running member has not confirmed the removal of a client CA, or of the cluster's clients.
-      UpgradePending: A deletion with a grace period, a rollback, or a revocation without a Service waits until all members are upgraded.
+      UpgradePending: A revocation without a Service waits until all members run 0.2.
       QuotaExceeded: The keyspace refuses puts. It is at its quota, or at its share of a member's memory.
       TooFewMembers: "`spec.replicas` exceeds the number of members."
       KeyspaceTaken PortTaken: An older layout has this keyspace, or port. When that layout is gone, only `spec.tenantUID` adopts its tenant.

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a failing step is the test's failure")]
 
 use std::path::{Path, PathBuf};
-use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use althing_harness::binaries::{OWN_PROFILE, build_node};
@@ -10,11 +10,12 @@ use althing_harness::chaos::fault::{Cut, Fault, Planned, Target};
 use althing_harness::chaos::plan::{Abilities, FaultPlan};
 use althing_harness::chaos::{Options, Report, abilities, run, run_with_tenants};
 use althing_harness::workload::Reads;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Lets one cluster run at a time, so that elections are not delayed by another cluster's use of the processor.
 fn alone() -> MutexGuard<'static, ()> {
     static ONE: Mutex<()> = Mutex::new(());
-    ONE.lock().unwrap_or_else(PoisonError::into_inner)
+    ONE.lock()
 }
 
 fn program() -> PathBuf {

@@ -2,9 +2,9 @@
 
 use althing_shard::map::KeyspaceId;
 use althing_shard::meta::KEYSPACES_MAX;
+use parking_lot::RwLock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{PoisonError, RwLock};
 
 /// How far a member serves.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -75,11 +75,11 @@ impl Health {
     /// Whether this member serves, as last found out.
     #[must_use]
     pub(crate) fn readiness(&self) -> Readiness {
-        self.readiness.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.readiness.read().clone()
     }
 
     pub(crate) fn standing(&self) -> Standing {
-        self.readiness.read().unwrap_or_else(PoisonError::into_inner).standing
+        self.readiness.read().standing
     }
 
     pub(crate) fn takes_clients(&self) -> bool {
@@ -89,28 +89,20 @@ impl Health {
     /// Whether this member takes clients, and all its replicas of a keyspace serve.
     #[must_use]
     pub(crate) fn serves(&self, keyspace: KeyspaceId) -> bool {
-        self.takes_clients()
-            && !self
-                .impaired
-                .read()
-                .unwrap_or_else(PoisonError::into_inner)
-                .contains(&keyspace)
+        self.takes_clients() && !self.impaired.read().contains(&keyspace)
     }
 
     pub(crate) fn has_endpoint(&self, keyspace: KeyspaceId) -> bool {
-        self.endpoints
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .contains(&keyspace)
+        self.endpoints.read().contains(&keyspace)
     }
 
     pub(crate) fn set_endpoints(&self, keyspaces: BTreeSet<KeyspaceId>) {
-        *self.endpoints.write().unwrap_or_else(PoisonError::into_inner) = keyspaces;
+        *self.endpoints.write() = keyspaces;
     }
 
     /// Closes a keyspace's port until the shard map has a version. `false` if there are too many such names.
     pub(crate) fn await_version(&self, keyspace: String, version: u64) -> bool {
-        let mut all = self.awaited_versions.write().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.awaited_versions.write();
         if all.len() >= KEYSPACES_MAX && !all.contains_key(&keyspace) {
             return false;
         }
@@ -122,13 +114,13 @@ impl Health {
 
     /// The keyspaces whose ports stay closed with this version of the shard map.
     pub(crate) fn outdated_at(&self, version: u64) -> BTreeSet<String> {
-        let mut all = self.awaited_versions.write().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.awaited_versions.write();
         all.retain(|_, awaited| *awaited > version);
         all.keys().cloned().collect()
     }
 
     pub(crate) fn set_impaired(&self, keyspaces: BTreeSet<KeyspaceId>) {
-        let mut impaired = self.impaired.write().unwrap_or_else(PoisonError::into_inner);
+        let mut impaired = self.impaired.write();
         self.changes
             .fetch_add(u64::from(*impaired != keyspaces), Ordering::Relaxed);
         *impaired = keyspaces;
@@ -149,7 +141,7 @@ impl Health {
     /// Sets it; says what it was.
     pub(crate) fn set_readiness(&self, readiness: Readiness) -> Readiness {
         self.has_been_ready.fetch_or(readiness.is_ready(), Ordering::AcqRel);
-        let mut present = self.readiness.write().unwrap_or_else(PoisonError::into_inner);
+        let mut present = self.readiness.write();
         self.changes
             .fetch_add(u64::from(present.standing != readiness.standing), Ordering::Relaxed);
         std::mem::replace(&mut *present, readiness)

@@ -17,8 +17,8 @@ use althing_routing::recover::empty_replica;
 use althing_shard::frame::{Hello, HelloReply};
 use async_trait::async_trait;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError};
 use tokio::sync::Mutex;
 
 /// The groups that a cluster begins with.
@@ -70,7 +70,7 @@ pub(crate) struct Joiner {
     /// Whether a founder has listened for members that look for its predecessor. Others do not count on it before.
     listened: AtomicBool,
     /// Such a call, until it is looked into.
-    sought: std::sync::Mutex<Option<Hello>>,
+    sought: parking_lot::Mutex<Option<Hello>>,
 }
 
 struct JoinState {
@@ -129,7 +129,7 @@ impl Joiner {
             proposal: AtomicU64::new(0),
             is_awaited: AtomicBool::new(false),
             listened: AtomicBool::new(false),
-            sought: std::sync::Mutex::default(),
+            sought: parking_lot::Mutex::default(),
         })
     }
 
@@ -173,7 +173,7 @@ impl Joiner {
     /// time.
     #[must_use]
     pub(crate) fn take_sought(&self) -> Option<Hello> {
-        self.sought.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.sought.lock().take()
     }
 
     /// A member of a cluster called an empty node. Says in which cluster the node is then.
@@ -352,7 +352,7 @@ impl Adopt for Joiner {
     }
 
     fn sought(&self, call: &Hello) {
-        let mut sought = self.sought.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sought = self.sought.lock();
         // The first one is enough, until it is looked into.
         if sought.is_none() {
             *sought = Some(call.clone());

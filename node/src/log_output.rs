@@ -5,11 +5,11 @@
 //! thread writes, and lines that find the queue full are dropped and counted.
 
 use althing_admin::address::without_passwords;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::AsFd;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Bytes of lines that may wait: some thousand lines, more than the log of a busy minute at the level `info`, and little memory.
@@ -23,7 +23,7 @@ static COPIES: Mutex<Vec<File>> = Mutex::new(Vec::new());
 
 /// Has all lines written to this file too. To be called before [`start`].
 pub(crate) fn copy_to(file: File) {
-    COPIES.lock().unwrap_or_else(PoisonError::into_inner).push(file);
+    COPIES.lock().push(file);
 }
 
 /// Starts the thread. From now on panics are reported through the queue too: the standard library would write to stderr itself, and a thread
@@ -34,7 +34,7 @@ pub(crate) fn copy_to(file: File) {
 pub(crate) fn start() -> io::Result<()> {
     // A descriptor of its own: `Stderr` has a lock, and every other thread that writes there would wait for it.
     let mut outputs = vec![File::from(io::stderr().as_fd().try_clone_to_owned()?)];
-    outputs.append(&mut COPIES.lock().unwrap_or_else(PoisonError::into_inner));
+    outputs.append(&mut COPIES.lock());
     std::thread::Builder::new()
         .name("log output".to_owned())
         .spawn(move || STDERR.write_to(&outputs))?;
@@ -114,7 +114,7 @@ impl Queue {
     }
 
     fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 
     fn add(&self, line: &[u8]) {
@@ -131,8 +131,8 @@ impl Queue {
     /// Takes all lines as soon as there are any, and the number of those that were dropped after them.
     fn take(&self) -> (Vec<u8>, u64) {
         let is_empty = |waiting: &mut Waiting| waiting.lines.is_empty();
-        let waiting = self.filled.wait_while(self.lock(), is_empty);
-        let mut waiting = waiting.unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.lock();
+        self.filled.wait_while(&mut waiting, is_empty);
         waiting.writing = true;
         (std::mem::take(&mut waiting.lines), std::mem::take(&mut waiting.dropped))
     }
@@ -159,7 +159,7 @@ impl Queue {
     fn flush(&self, timeout: Duration) {
         let is_busy = |waiting: &mut Waiting| waiting.has_writer && (waiting.writing || !waiting.lines.is_empty());
         // After the timeout the process ends without these lines.
-        drop(self.written.wait_timeout_while(self.lock(), timeout, is_busy));
+        self.written.wait_while_for(&mut self.lock(), is_busy, timeout);
     }
 }
 

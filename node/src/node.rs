@@ -5,6 +5,7 @@
 mod allocator_purge;
 mod cluster_level;
 mod dismissal;
+mod outdated_peer;
 pub(crate) mod outdated_peer_url;
 mod repair;
 mod shutdown_delay;
@@ -579,7 +580,7 @@ impl Node {
             Arc::downgrade(&self.member.scraper),
             Arc::downgrade(&self.layer.shard_maps),
         );
-        telemetry.export_metrics(Arc::clone(&self.member.scraper.metrics), move || {
+        telemetry.export_metrics(move || {
             let (scraper, map) = (scraper.upgrade(), maps.upgrade().map(|maps| maps.current()));
             async move { scraper?.text(map?).await }
         });

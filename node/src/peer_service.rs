@@ -20,7 +20,8 @@ use althing_store::CommandResult;
 use async_trait::async_trait;
 use bytes::Bytes;
 use opentelemetry::trace::{FutureExt, SpanKind};
-use std::sync::{Arc, Mutex, OnceLock};
+use parking_lot::Mutex;
+use std::sync::{Arc, OnceLock};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 

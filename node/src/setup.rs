@@ -8,7 +8,8 @@ use crate::node_info::NodeInfo;
 use crate::telemetry::Tracer;
 use crate::telemetry::metrics::Metrics;
 use althing_shard::load::RequestReservoir;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 /// Settings, time, metrics, and which member this is. Constructors take it, and each part keeps only what it needs, so that its fields say
 /// what it uses.

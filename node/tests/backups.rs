@@ -144,7 +144,10 @@ async fn a_restored_keyspace_has_its_keys_and_later_revisions_than_ever_before()
         report: &quietly,
         note: &|_| {},
     };
-    let restored = restore.run(Point::Latest, None, &target(&new)).await.unwrap();
+    let (restored, _) = restore
+        .run(Point::Latest, None, &target(&new), Default::default())
+        .await
+        .unwrap();
     serves(&new).await;
     assert!(restored.revision.0 > last + REVISION_JUMP);
     assert_eq!(new.get("changed").await.unwrap().as_deref(), Some("4"));
@@ -178,7 +181,10 @@ async fn a_restored_keyspace_lets_no_client_in_without_the_password_that_it_had(
         report: &quietly,
         note: &|_| {},
     };
-    let restored = restore.run(Point::Latest, None, &target(&new)).await.unwrap();
+    let (restored, _) = restore
+        .run(Point::Latest, None, &target(&new), Default::default())
+        .await
+        .unwrap();
     assert_eq!(restored.clients, Clients::Users);
 
     serves(&new).await;

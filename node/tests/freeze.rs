@@ -2,6 +2,7 @@
 
 use crate::keyspaces::{asked, becomes, channel, get, put};
 use crate::many_tenants::create_as;
+use crate::staged_loads::{Load, call};
 use crate::support::requests::{self, changes_of};
 use crate::support::{eventually, leader_of, three};
 use althing_admin::conditions::KeyspaceCondition;
@@ -11,6 +12,7 @@ use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::watch_client::WatchClient;
 use althing_api::pb::etcdserverpb::watch_request::RequestUnion;
 use althing_api::pb::etcdserverpb::{AuthRoleAddRequest, TxnRequest, WatchRequest};
+use serde_json::json;
 use std::cell::Cell;
 use std::time::Duration;
 use tokio_stream::StreamExt;
@@ -26,16 +28,6 @@ async fn writers_at_all_members_stop_at_a_freeze_and_go_on_after_the_thaw_and_re
     };
     create_as(&nodes, "blue", &two_shards).await;
     becomes(&nodes[0], "blue", |blue| blue.current_shards == 2).await;
-    let set_frozen = async |is_frozen| {
-        let ask = || async {
-            let admin = leader_of(&Vec::from_iter(&nodes), 0).await.admin();
-            admin
-                .set_frozen("blue", is_frozen)
-                .await
-                .map_err(|error| error.to_string())
-        };
-        eventually("the leader does it", ask).await
-    };
     let reader = channel(&nodes[0], 2379, "blue").await;
     let (written, newest) = (Cell::new(0), Cell::new(0));
     // Each writes to both shards at once.
@@ -69,7 +61,8 @@ async fn writers_at_all_members_stop_at_a_freeze_and_go_on_after_the_thaw_and_re
     };
     let story = async {
         written_more().await;
-        set_frozen(true).await;
+        let load = Load::ended(&nodes, Some("before")).await;
+        load.step(&nodes, "freeze", json!({})).await;
         let frozen = values().await;
         // Neither a declaration nor the scheduler ends it.
         create_as(&nodes, "blue", &two_shards).await;
@@ -104,7 +97,7 @@ async fn writers_at_all_members_stop_at_a_freeze_and_go_on_after_the_thaw_and_re
         }
         assert_eq!(seen, newest.get());
 
-        set_frozen(false).await;
+        call(&nodes, &format!("DELETE loads/{}", load.0["id"]), json!({}), 200).await;
         written_more().await;
         assert_eq!(leader.conditions().await.unwrap().of_keyspace("blue"), []);
         put(&reader, "k", "thawed").await;

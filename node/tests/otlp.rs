@@ -11,10 +11,11 @@ use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::metrics::v1::metric::Data;
 use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
+use parking_lot::Mutex;
 use prost::Message;
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
@@ -41,10 +42,7 @@ async fn start_collector(directory: &Path) -> (String, Exports) {
         assert_eq!(headers["authorization"], "Bearer dummy");
         let is_grpc = headers["content-type"] == "application/grpc";
         let frame: &[u8] = if is_grpc { &FRAME_HEADER } else { &[] };
-        received
-            .lock()
-            .unwrap()
-            .push((uri.path().to_owned(), body.slice(frame.len()..)));
+        received.lock().push((uri.path().to_owned(), body.slice(frame.len()..)));
         ([("grpc-status", "0")], frame)
     });
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -135,7 +133,6 @@ async fn exports_with_tls_and_headers(protocol: &str, traces_path: &str, metrics
         let (resource, span) = eventually("the span arrives", || async {
             let traces = exports
                 .lock()
-                .unwrap()
                 .clone()
                 .into_iter()
                 .filter(|(path, _)| path.ends_with(traces_path));
@@ -158,15 +155,11 @@ async fn exports_with_tls_and_headers(protocol: &str, traces_path: &str, metrics
     let names = eventually("an export has the series of /metrics", || async {
         let last = exports
             .lock()
-            .unwrap()
             .iter()
             .rfind(|(path, _)| path.ends_with(metrics_path))
             .cloned();
         let (names, sent) = series_of(last.ok_or("none yet")?.1);
-        let page = node
-            .metrics()
-            .await
-            .replace("althing_proposals_pending", "althing_shard_proposals_pending");
+        let page = node.metrics().await;
         let is_series = |line: &&str| {
             (line.starts_with("althing_") || line.starts_with("process_"))
                 && !line.contains("_bucket{")
@@ -176,26 +169,12 @@ async fn exports_with_tls_and_headers(protocol: &str, traces_path: &str, metrics
             .lines()
             .filter(is_series)
             .map(|line| line.rsplit_once(' ').unwrap().0);
-        let served = served
-            .chain(["althing_proposals_pending", "althing_proposals_applied"])
-            .map(str::to_owned)
-            .collect();
+        let served = served.map(str::to_owned).collect();
         let differing = Vec::from_iter(sent.symmetric_difference(&served));
         differing.is_empty().then_some(names).ok_or(format!("{differing:?}"))
     })
     .await;
-    assert_eq!(
-        Vec::from_iter(names.iter().filter_map(|name| name.strip_prefix("althing."))),
-        [
-            "groups",
-            "groups.leaderless",
-            "groups.led",
-            "proposals.applied",
-            "proposals.pending",
-            "volume.free_bytes",
-            "wal.bytes"
-        ]
-    );
+    assert!(names.iter().all(|name| !name.contains('.')), "{names:?}");
     assert!(node.terminate().success());
 }
 

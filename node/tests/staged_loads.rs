@@ -51,7 +51,7 @@ pub(crate) async fn call(nodes: &[Node], line: &str, body: Value, expected: u16)
     serde_json::from_slice(&body).unwrap()
 }
 
-struct Load(Value);
+pub(crate) struct Load(pub(crate) Value);
 
 impl Load {
     /// Into `blue`, with an order of this id if there is one.
@@ -66,7 +66,7 @@ impl Load {
     }
 
     /// With the one key `loaded`, at revision 3.
-    async fn ended(nodes: &[Node], order: Option<&str>) -> Self {
+    pub(crate) async fn ended(nodes: &[Node], order: Option<&str>) -> Self {
         let load = Self::stage(nodes, order).await;
         load.fill(nodes, vec![row("loaded", [3, 3, 1], 0)], &[]).await;
         load.step(nodes, "end", json!({"revision": 3, "compacted": 3})).await;
@@ -90,7 +90,7 @@ impl Load {
     }
 
     /// Returns the phase.
-    async fn step(&self, nodes: &[Node], step: &str, body: Value) -> Value {
+    pub(crate) async fn step(&self, nodes: &[Node], step: &str, body: Value) -> Value {
         call(nodes, &self.line(step), body, 200).await["phase"].take()
     }
 }

@@ -10,10 +10,11 @@ use althing_api::pb::etcdserverpb::{LeaseGrantRequest, PutRequest, RangeRequest,
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{TraceService, TraceServiceServer};
 use opentelemetry_proto::tonic::collector::trace::v1::{ExportTraceServiceRequest, ExportTraceServiceResponse};
 use opentelemetry_proto::tonic::trace::v1::Span;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status};
@@ -34,10 +35,7 @@ impl TraceService for Collector {
         for batch in request.into_inner().resource_spans {
             let member = attribute(&batch.resource.as_ref().unwrap().attributes, "service.instance.id").unwrap();
             let spans = batch.scope_spans.into_iter().flat_map(|scope| scope.spans);
-            self.0
-                .lock()
-                .unwrap()
-                .extend(spans.map(|span| (member.to_owned(), span)));
+            self.0.lock().extend(spans.map(|span| (member.to_owned(), span)));
         }
         Ok(Response::new(ExportTraceServiceResponse::default()))
     }
@@ -67,12 +65,11 @@ impl Collector {
             leader_of(&all[..next], 0).await.add(&nodes[next]).await;
         }
         for node in &nodes {
-            eventually("it knows the releases of all members", || async {
-                let list = node.admin().tenants().await.map_err(|error| error.to_string())?;
+            eventually("it knows all members", || async {
                 let layout = node.admin().layout().await.map_err(|error| error.to_string())?;
-                (list.is_upgraded && layout.version == list.version && layout.members.len() == members)
+                (layout.members.len() == members)
                     .then_some(())
-                    .ok_or(format!("{list:?}"))
+                    .ok_or(format!("{layout:?}"))
             })
             .await;
         }
@@ -82,7 +79,7 @@ impl Collector {
     /// Waits until a trace is one tree below its caller, and has at least so many spans of these names.
     async fn trace(&self, id: u8, expected: &[(&str, usize)]) -> Vec<(String, Span)> {
         let trace = eventually("the spans arrive", || async {
-            let mut trace = self.0.lock().unwrap().clone();
+            let mut trace = self.0.lock().clone();
             trace.retain(|(_, span)| span.trace_id == u128::from(id).to_be_bytes());
             let mut roots = trace
                 .iter()
@@ -141,7 +138,7 @@ async fn one_put_is_followed_from_grpc_through_propose_fsync_and_commit_to_apply
     traced_put(&nodes[0], 1).await;
     let names = ["etcdserverpb.KV/Put", "propose", "append", "fsync", "commit", "apply"];
     let trace = collector.trace(1, &names.map(|name| (name, 1))).await;
-    assert_eq!(collector.0.lock().unwrap().len(), trace.len());
+    assert_eq!(collector.0.lock().len(), trace.len());
     let [root, stages @ ..] = names.map(|name| &named(&trace, name).next().unwrap().1);
     assert_eq!(attribute(&root.attributes, "althing.keyspace"), Some("default"));
     for span in stages {
@@ -313,7 +310,7 @@ async fn a_tenant_that_traces_everything_is_limited_by_name_and_its_neighbour_is
     .await;
     eventually("blue serves", of_blue).await;
     let count = |keyspace| {
-        let spans = collector.0.lock().unwrap();
+        let spans = collector.0.lock();
         let of_keyspace =
             |(_, span): &&(String, Span)| attribute(&span.attributes, "althing.keyspace") == Some(keyspace);
         spans.iter().filter(of_keyspace).count()

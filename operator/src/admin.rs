@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use althing_admin::conditions::{self, Conditions, legacy};
+use althing_admin::conditions::{self, Conditions};
 use althing_admin::http::{describe, direct, read_body};
 use althing_admin::load::{RootToken, TOKEN_PATH};
 use althing_admin::migration::{self, DepartureAction, MigrationState, SwitchRequest};
@@ -180,7 +180,7 @@ impl AdminClient {
         self.read(&url, self.http.get(&url), MAP_TIMEOUT).await
     }
 
-    /// Reads the conditions that this member lists; `None` if it is too old for that, or silent.
+    /// Reads the conditions that this member lists; `None` if it is silent.
     pub(crate) async fn conditions(&self, base: &str) -> Option<Conditions> {
         let listed = self.get(base, conditions::PATH).await;
         listed
@@ -188,10 +188,13 @@ impl AdminClient {
             .ok()
     }
 
-    /// Reads the conditions of keyspaces from the leader whose shard map this is.
-    pub(crate) async fn keyspace_conditions(&self, base: &str, layout: &LayoutStatus) -> Conditions {
-        let listed = self.conditions(base).await;
-        listed.unwrap_or_else(|| legacy::of_keyspaces(&layout.keyspaces))
+    /// Reads the conditions of keyspaces from the leader; `None` if it does not say.
+    pub(crate) async fn keyspace_conditions(&self, base: &str) -> Option<Conditions> {
+        let url = format!("{base}{}", conditions::PATH);
+        let listed = self.read(&url, self.http.get(&url), MAP_TIMEOUT).await;
+        listed
+            .inspect_err(|error| tracing::info!(%error, "cannot read the conditions from the leader"))
+            .ok()
     }
 
     /// Asks the meta group's leader to create or change a keyspace.
@@ -217,39 +220,28 @@ impl AdminClient {
         name: &str,
         request: &KeyspaceRequest,
     ) -> Result<(), AdminError> {
-        let mut query = KeyspaceQuery::default();
-        query.temporary = true;
+        let query = KeyspaceQuery {
+            temporary: true,
+            ..KeyspaceQuery::default()
+        };
         self.change(Method::PUT, base, &query.path(name), Some(request)).await
     }
 
-    /// Reads the tenants from the leader whose shard map this is, with the orders of one keyspace; `None` if it does not say.
-    pub(crate) async fn tenants(
-        &self,
-        base: &str,
-        layout: &LayoutStatus,
-        orders_of: Option<&str>,
-    ) -> Option<TenantList> {
+    /// Reads the tenants from the leader, with the orders of one keyspace; `None` if it does not say.
+    pub(crate) async fn tenants(&self, base: &str, orders_of: Option<&str>) -> Option<TenantList> {
         let url = format!(
             "{base}{}?ordersOf={}",
             tenants::LIST_PATH,
             orders_of.unwrap_or_default()
         );
-        match self.read(&url, self.http.get(&url), MAP_TIMEOUT).await {
-            Ok(listed) => Some(listed),
-            Err(AdminError::Strange { status: 404, .. }) => {
-                let cluster = self.status(base).await.ok()?.cluster_id?;
-                Some(tenants::legacy::of_keyspaces(&cluster, &layout.keyspaces))
-            }
-            Err(error) => {
-                tracing::info!(%error, "cannot read the tenants from the leader");
-                None
-            }
-        }
+        let listed = self.read(&url, self.http.get(&url), MAP_TIMEOUT).await;
+        listed
+            .inspect_err(|error| tracing::info!(%error, "cannot read the tenants from the leader"))
+            .ok()
     }
 
     pub(crate) async fn delete_tenant(&self, base: &str, uid: &str, grace_seconds: u64) -> Result<(), AdminError> {
-        let mut request = DeletionRequest::default();
-        request.grace_seconds = grace_seconds;
+        let request = DeletionRequest { grace_seconds };
         self.change(
             Method::PUT,
             base,
@@ -284,8 +276,7 @@ impl AdminClient {
     }
 
     pub(crate) async fn request_switch(&self, base: &str, keyspace: &str, port: Option<u16>) -> Result<(), AdminError> {
-        let mut request = SwitchRequest::default();
-        request.port = port;
+        let request = SwitchRequest { port };
         self.change(
             Method::PUT,
             base,
@@ -303,8 +294,7 @@ impl AdminClient {
 
     /// Has a member distrust a keyspace's own CAs until its shard map has this version.
     pub(crate) async fn revoke(&self, base: &str, keyspace: &str, version: u64) -> Result<(), AdminError> {
-        let mut request = RevocationRequest::default();
-        request.version = version;
+        let request = RevocationRequest { version };
         let url = format!("{base}{}", tenants::REVOCATION_PATH.replace("{name}", keyspace));
         self.send(&url, self.http.post(&url).json(&request), OBSERVE_TIMEOUT)
             .await

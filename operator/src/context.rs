@@ -1,11 +1,13 @@
 //! State that all reconciliations share.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use backon::{BackoffBuilder, ExponentialBuilder};
 use kube::Client;
 use kube::runtime::events::{Recorder, Reporter};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::admin::AdminClient;
 use crate::backup::{RecordedOrders, TenantBackups};
@@ -104,15 +106,15 @@ impl Context {
     }
 
     pub(crate) fn keyspace_secrets(&self) -> MutexGuard<'_, KeyspaceSecrets> {
-        self.keyspace_secrets.lock().unwrap_or_else(PoisonError::into_inner)
+        self.keyspace_secrets.lock()
     }
 
     pub(crate) fn notes(&self) -> MutexGuard<'_, BTreeMap<String, ClusterNotes>> {
-        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.notes.lock()
     }
 
     pub(crate) fn standings(&self) -> MutexGuard<'_, BTreeMap<String, Standing>> {
-        self.standings.lock().unwrap_or_else(PoisonError::into_inner)
+        self.standings.lock()
     }
 
     /// The client of the admin API for the members of a cluster, by `namespace/cluster`.
@@ -139,7 +141,7 @@ impl Context {
 
     /// Counts a failure, and returns how long to wait.
     pub(crate) fn failed(&self, key: &str) -> Duration {
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = self.failures.lock();
         let count = failures.entry(key.to_owned()).or_insert(0);
         *count = count.saturating_add(1);
         backoff(*count)
@@ -147,7 +149,7 @@ impl Context {
 
     /// Resets the failures of a resource.
     pub(crate) fn succeeded(&self, key: &str) {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+        self.failures.lock().remove(key);
     }
 
     pub(crate) fn applied(&self) -> &Arc<Applied> {
@@ -160,7 +162,7 @@ impl Context {
 
     /// Leases of other installations, by name.
     pub(crate) fn installations(&self) -> MutexGuard<'_, BTreeMap<String, LeaseObservation>> {
-        self.installations.lock().unwrap_or_else(PoisonError::into_inner)
+        self.installations.lock()
     }
 
     pub(crate) fn told(&self) -> &Told {
@@ -173,9 +175,14 @@ pub(crate) const FIELD_MANAGER: &str = "althing-operator";
 
 /// Doubles the wait from `FIRST_RETRY` to `LONGEST_RETRY`.
 fn backoff(failures: u32) -> Duration {
-    FIRST_RETRY
-        .saturating_mul(1 << failures.saturating_sub(1).min(16))
-        .min(LONGEST_RETRY)
+    let waits = ExponentialBuilder::new()
+        .with_min_delay(FIRST_RETRY)
+        .with_max_delay(LONGEST_RETRY);
+    waits
+        .with_max_times(failures as usize)
+        .build()
+        .last()
+        .unwrap_or(FIRST_RETRY)
 }
 
 /// The content that was applied last, by `namespace/cluster`.
@@ -185,23 +192,16 @@ pub(crate) struct Applied(Mutex<BTreeMap<String, String>>);
 impl Applied {
     /// Whether this content was applied last, and no watch has reported a change since.
     pub(crate) fn is(&self, key: &str, content: &str) -> bool {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(key)
-            .is_some_and(|last| last == content)
+        self.0.lock().get(key).is_some_and(|last| last == content)
     }
 
     pub(crate) fn set(&self, key: String, content: String) {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(key, content);
+        self.0.lock().insert(key, content);
     }
 
     /// Removes the entry after one of the objects has changed, or the cluster is gone.
     pub(crate) fn forget(&self, key: &str) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+        self.0.lock().remove(key);
     }
 }
 
@@ -212,7 +212,7 @@ pub(crate) struct Told(Mutex<BTreeMap<String, BTreeSet<String>>>);
 impl Told {
     /// Returns the steps that were not refused in the reconciliation before.
     pub(crate) fn news(&self, key: &str, refused: BTreeSet<String>) -> BTreeSet<String> {
-        let mut told = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut told = self.0.lock();
         let before = told.remove(key).unwrap_or_default();
         let news = refused.difference(&before).cloned().collect();
         if !refused.is_empty() {

@@ -104,10 +104,7 @@ impl Executor<'_> {
                 let (admin, url) = (&self.world.admin, self.url(*ordinal)?);
                 if self.raw.spec.restore_from.is_some() {
                     let response = admin.post(url, BOOTSTRAP_LOADING_PATH, &request).await;
-                    self.node(
-                        "bootstrap the cluster for spec.restoreFrom, which older members do not support",
-                        response,
-                    )
+                    self.node("bootstrap the cluster for spec.restoreFrom", response)
                 } else {
                     self.node("bootstrap the cluster", admin.bootstrap(url, &request).await)
                 }

@@ -2,8 +2,9 @@
 //! object gets its turn, and a cluster with a thousand layouts does not keep those of others waiting.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 /// Reconciliations at a time. One mostly waits, so a few are enough; without a bound, a restart would start all at once.
@@ -30,7 +31,7 @@ impl FairQueue {
     /// Waits for the turn, and then starts the work.
     pub(crate) async fn run<F: Future>(&self, cluster: String, work: impl FnOnce() -> F) -> F::Output {
         let of_cluster = {
-            let mut clusters = self.clusters.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut clusters = self.clusters.lock();
             let found = clusters.get(&cluster).and_then(Weak::upgrade);
             let semaphore = found.unwrap_or_else(|| Arc::new(Semaphore::new(PER_CLUSTER_MAX)));
             clusters.insert(cluster.clone(), Arc::downgrade(&semaphore));
@@ -42,7 +43,7 @@ impl FairQueue {
             // On the heap: a waiter takes no room for it.
             Box::pin(work()).await
         };
-        let mut clusters = self.clusters.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clusters = self.clusters.lock();
         if Arc::strong_count(&of_cluster) == 1 {
             clusters.remove(&cluster);
         }
@@ -66,17 +67,17 @@ mod tests {
             let (queue, order, mut gate) = (Arc::clone(&queue), Arc::clone(&order), gate.clone());
             tasks.push(tokio::spawn(async move {
                 let work = || {
-                    order.lock().unwrap().push((cluster, number));
+                    order.lock().push((cluster, number));
                     async move { drop(gate.wait_for(|open| *open).await) }
                 };
                 queue.run(cluster.to_owned(), work).await;
             }));
             tokio::task::yield_now().await;
         }
-        assert_eq!(order.lock().unwrap().len(), RUNNING_MAX);
+        assert_eq!(order.lock().len(), RUNNING_MAX);
         open.send_replace(true);
         futures::future::try_join_all(tasks).await.unwrap();
-        let order = order.lock().unwrap();
+        let order = order.lock();
         let small = order.iter().position(|(cluster, _)| *cluster == "small").unwrap();
         assert!(small <= 3 * PER_CLUSTER_MAX + RUNNING_MAX, "{small}");
         let of_a = order
@@ -87,6 +88,6 @@ mod tests {
             of_a.enumerate()
                 .all(|(place, number)| place.abs_diff(number) < RUNNING_MAX)
         );
-        assert!(queue.clusters.lock().unwrap().is_empty());
+        assert!(queue.clusters.lock().is_empty());
     }
 }

@@ -4,8 +4,9 @@
 //! that has objects and ends no reconciliation for long hangs. A slow API server is no reason for a restart. Replicas
 //! that wait for the lease run no controller, and count as healthy.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::error::RECONCILE_TIMEOUT;
@@ -43,7 +44,7 @@ impl Health {
     }
 
     fn turns(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -8,12 +8,13 @@
 //! have hundreds of clusters in which nothing changes.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use althing_crds::{RaftCluster, ValidatedCluster};
 use althing_plan::ConditionState;
 use althing_plan::model::Held;
+use parking_lot::Mutex;
 
 use crate::observe::{MemberAnswers, Objects};
 
@@ -49,13 +50,13 @@ pub(crate) struct LastLook(Mutex<Option<(Seen, Duration)>>);
 impl LastLook {
     /// The time until the next check, if the last one saw the same.
     pub(crate) fn next(&self, seen: &Seen) -> Option<Duration> {
-        let last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = self.0.lock();
         let same = last.as_ref().filter(|(last, _)| last == seen);
         same.map(|(_, next)| *next)
     }
 
     pub(crate) fn set(&self, seen: Seen, next: Duration) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((seen, next));
+        *self.0.lock() = Some((seen, next));
     }
 }
 
@@ -119,7 +120,7 @@ impl Memory {
     }
 
     fn with<T>(&self, key: &str, act: impl FnOnce(&mut Entry) -> T) -> T {
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.lock();
         act(entries.entry(key.to_owned()).or_default())
     }
 }

@@ -4,12 +4,13 @@ mod keyspaces;
 mod migrations;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use althing_crds::RaftClusterSpec;
 use althing_plan::backup::run::Work;
 use althing_plan::{ConditionKind, ConditionState, ConditionStatus};
+use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -292,7 +293,7 @@ impl Metrics {
             }
         }
         let key = format!("{namespace}/{layout}");
-        let mut layouts = self.layouts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut layouts = self.layouts.lock();
         for old in layouts
             .remove(&key)
             .iter()
@@ -377,7 +378,7 @@ impl Metrics {
     }
 
     fn schedules(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
-        self.schedules.lock().unwrap_or_else(PoisonError::into_inner)
+        self.schedules.lock()
     }
 
     /// Counts a step that was taken.
@@ -418,7 +419,7 @@ impl Metrics {
     }
 
     fn steps(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.steps.lock().unwrap_or_else(PoisonError::into_inner)
+        self.steps.lock()
     }
 
     /// Sets whether this replica acts.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use althing_crds::{
@@ -22,6 +22,7 @@ use kube::runtime::reflector::ObjectRef;
 use kube::runtime::utils::Backoff;
 use kube::runtime::{WatchStreamExt, predicates, reflector, watcher};
 use kube::{Api, Client, Resource, ResourceExt};
+use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use serde::de::DeserializeOwned;
 use tokio::signal::unix::{SignalKind, signal};
@@ -449,7 +450,7 @@ async fn layouts(
                     cluster.uid(),
                     cluster.0.as_ref().ok().map(layout::cluster_seen)
                 );
-                let mut followed = followed.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut followed = followed.lock();
                 if layouts.is_empty() {
                     followed.remove(&key);
                 }

@@ -1,13 +1,13 @@
 //! Tells layouts of changes to the Secrets that they name. The watch gets only metadata, and nothing is kept of other Secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use althing_crds::{ShardLayout, names};
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kube::core::PartialObjectMeta;
 use kube::runtime::watcher::Event;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::apply::namespace_of;
@@ -33,7 +33,7 @@ struct Interest {
 
 impl SecretWatch {
     fn layouts(&self) -> MutexGuard<'_, BTreeMap<ObjectName, Interest>> {
-        self.layouts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.layouts.lock()
     }
 
     /// To be called before a layout reads its Secrets. Returns whether one has changed since the last call.

@@ -26,7 +26,7 @@ pub(crate) struct Settings {
     /// The members' image without tag; `{version}` in it is replaced by spec.version, otherwise that is the tag.
     #[arg(long, env = "ALTHING_NODE_IMAGE", default_value = "localhost/althing-node")]
     pub(crate) node_image: String,
-    /// Digests that pin tags of the members' image, separated by commas: `0.1.0=sha256:...`.
+    /// Digests that pin tags of the members' image, separated by commas: `0.2.0=sha256:...`.
     #[arg(long, env = "ALTHING_NODE_IMAGE_DIGESTS", value_delimiter = ',', value_parser = digest)]
     pub(crate) node_image_digests: Vec<(String, String)>,
     /// Pull policy of the members' image.
@@ -105,7 +105,7 @@ fn pull_policy(text: &str) -> Result<PullPolicy, String> {
 fn digest(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((tag, digest)) if !tag.is_empty() && digest.starts_with("sha256:") => Ok((tag.into(), digest.into())),
-        _ => Err(format!("`{text}` pins no tag; write it as 0.1.0=sha256:...")),
+        _ => Err(format!("`{text}` pins no tag; write it as 0.2.0=sha256:...")),
     }
 }
 
@@ -233,6 +233,6 @@ mod tests {
         assert_eq!(image(json!({"tag": "0.3.0"})), "r/n:0.3.0");
         assert_eq!(image(json!({"repository": "own/n"})), "own/n:0.2.0");
         let refused = Settings::try_parse_from(["althing-operator", "--node-image-digests=sha256:aa"]);
-        assert!(refused.unwrap_err().to_string().contains("write it as 0.1.0=sha256:"));
+        assert!(refused.unwrap_err().to_string().contains("write it as 0.2.0=sha256:"));
     }
 }

@@ -38,7 +38,7 @@ pub(crate) fn start(settings: &Settings, registry: Arc<Registry>) {
             metrics.tick().await;
             let mut page = String::new();
             match encode(&mut page, &registry) {
-                Ok(()) => metrics.export(&[&page], &[]).await,
+                Ok(()) => metrics.export(&page).await,
                 Err(error) => tracing::warn!(%error, "cannot write metrics"),
             }
         }

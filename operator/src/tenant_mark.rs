@@ -76,12 +76,12 @@ impl TenantMark {
         if is_own { Heritage::Own } else { Heritage::Predecessor }
     }
 
-    /// Its tenant, if that lives or can be brought back. Among older members, a rollback changes the UID.
+    /// Its tenant, if that lives or can be brought back.
     pub(crate) fn tenant<'a>(&self, tenants: &'a TenantList) -> Option<&'a TenantInfo> {
         let named = tenants
             .named(&self.keyspace)
             .filter(|named| named.phase != TenantPhase::Dropping)?;
-        (!tenants.is_upgraded || self.uid.as_ref().is_none_or(|uid| *uid == named.uid)).then_some(named)
+        self.uid.as_ref().is_none_or(|uid| *uid == named.uid).then_some(named)
     }
 }
 

@@ -2,10 +2,11 @@
 //! such as a status, starts no work.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use kube::ResourceExt;
 use kube::runtime::watcher::Event;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::apply::namespace_of;
 
@@ -75,7 +76,7 @@ fn remove<T: Summary>(
 
 impl<T: Summary> WatchStore<T> {
     fn state(&self) -> MutexGuard<'_, State<T>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Those of a cluster; `None` before the first list.

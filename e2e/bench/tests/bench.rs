@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use althing_bench::alerts::plan::ALL_RUNS;
@@ -23,12 +22,13 @@ use althing_harness::chaos::plan::Abilities;
 use althing_harness::command::run;
 use althing_harness::paths::checkout;
 use althing_harness::single::Member;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 
 /// Lets one benchmark run at a time: those of a process share a folder.
 fn alone() -> MutexGuard<'static, ()> {
     static ONE: Mutex<()> = Mutex::new(());
-    ONE.lock().unwrap_or_else(PoisonError::into_inner)
+    ONE.lock()
 }
 
 /// Our program. Fails if this machine has no etcdctl, which the benchmarks use to see whether members serve.

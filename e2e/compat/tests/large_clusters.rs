@@ -16,7 +16,6 @@ use crate::users::ROOT;
 const FOUNDERS: usize = 3;
 const LARGE_MIN: usize = 11;
 const VOTERS: usize = 5;
-const RELEASE_WITHOUT_NON_VOTERS: &str = "b916ebcb";
 const WRITES_PER_STEP: usize = 30;
 /// Dozens of unoptimised members may share two cores.
 const SLOW_TIMERS: &[&str] = &["--heartbeat-interval=300ms", "--election-timeout=3s"];
@@ -95,11 +94,11 @@ impl LoadedCluster {
     }
 
     /// The meta group has `mixed_voters` as long as one founder runs its release.
-    fn grow_and_upgrade_founders(&mut self, mixed_voters: usize) {
+    fn grow_and_upgrade_founders(&mut self) {
         (FOUNDERS..LARGE_MIN).for_each(|member| self.cluster.join(member));
         for founder in 0..FOUNDERS {
             self.serve();
-            self.wait_for_voters(|voters| voters.len() == mixed_voters);
+            self.wait_for_voters(|voters| voters.len() == VOTERS);
             self.cluster.restart(founder, &Build::Current);
         }
     }
@@ -174,7 +173,7 @@ fn three_members_become_eleven_and_three_again_under_load() {
 fn long_three_members_of_a_release_become_thirty_and_three_again_under_load_and_kills() {
     const MEMBERS: usize = 30;
     let mut loaded = LoadedCluster::start(&Build::Release(LATEST_RELEASE.to_owned()), MEMBERS, 8);
-    loaded.grow_and_upgrade_founders(VOTERS);
+    loaded.grow_and_upgrade_founders();
     for member in LARGE_MIN..MEMBERS {
         loaded.cluster.join(member);
         if member % 4 == 0 {
@@ -185,15 +184,6 @@ fn long_three_members_of_a_release_become_thirty_and_three_again_under_load_and_
     loaded.replace_the_meta_leader();
     loaded.replace_the_meta_leader();
     loaded.shrink();
-}
-
-#[test]
-#[ignore = "needs the git history, from which it builds a release"]
-fn long_all_of_eleven_members_vote_while_one_runs_a_release_without_non_voters() {
-    let mut loaded = LoadedCluster::start(&Build::Release(RELEASE_WITHOUT_NON_VOTERS.to_owned()), LARGE_MIN, 2);
-    loaded.grow_and_upgrade_founders(LARGE_MIN);
-    loaded.assert_non_voter_is_a_full_member();
-    assert_sound(loaded.workload);
 }
 
 #[tokio::test(flavor = "multi_thread")]

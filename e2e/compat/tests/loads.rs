@@ -239,18 +239,16 @@ async fn a_purged_tenant_takes_the_place_of_its_names_next_one_only_when_its_uid
 async fn a_member_that_lists_every_keyspace_as_being_created_costs_no_backup() {
     let cluster = Cluster::bootstrap(&Build::Current);
     let (cli, client) = (Cli::of(&cluster), create_blue(&cluster, "good").await);
-    let proxies = [Fault::JustStarted, Fault::JustStartedRelease].map(|fault| Proxy::new(cli.admin, fault));
-    for proxy in &proxies {
-        cli.through(proxy).succeeds(BACK_UP);
-        assert_eq!(list(&cli.report()["keyspaceIds"]).len(), 2);
-        assert!(
-            run(cli.command(BACK_UP).arg("--check"))
-                .unwrap()
-                .contains("blue can be restored")
-        );
-    }
+    let proxy = &Proxy::new(cli.admin, Fault::JustStarted);
+    cli.through(proxy).succeeds(BACK_UP);
+    assert_eq!(list(&cli.report()["keyspaceIds"]).len(), 2);
+    assert!(
+        run(cli.command(BACK_UP).arg("--check"))
+            .unwrap()
+            .contains("blue can be restored")
+    );
     client.put("unsaved", "").await.unwrap();
-    cli.through(&proxies[0]).succeeds(ROLL_BACK);
+    cli.through(proxy).succeeds(ROLL_BACK);
     assert_eq!(names(&client).await, "good");
     cli.succeeds("restore all --name=before --keyspace=copy");
     assert_eq!(names(&cluster.client(0, "copy")).await, "good unsaved");
@@ -598,27 +596,4 @@ async fn an_undo_does_not_take_the_keys_of_a_later_tenant_that_has_the_name_of_i
     cli.is_refused(undo, "several tenants");
     cli.succeeds(&format!("{undo} --tenant={}", blue(&cluster)["uid"].as_str().unwrap()));
     assert_eq!(names(&client).await, "good later");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds a release"]
-async fn long_released_members_are_backed_up_and_loaded_in_place() {
-    let release = Build::Release("d7ef0d03".to_owned());
-    let (old, new) = (
-        Cluster::bootstrap(&release),
-        Cluster::bootstrap_as(&release, &[], "00000000000000c2"),
-    );
-    let client = create_blue(&old, "good").await;
-    Cli::of(&old).succeeds(BACK_UP);
-    client.write_round(1).await;
-    client.write_lease(1).await;
-    Cli::of(&old).succeeds(&format!("{BACK_UP} --changes"));
-    let cli = Cli {
-        directory: old.directory(),
-        ..Cli::of(&new)
-    };
-    cli.succeeds("restore all --all-keyspaces");
-    cli.succeeds(BACK_UP);
-    cli.succeeds("restore all --name=blue --keyspace=copy");
-    assert_eq!(new.client(0, "copy").contents().await, client.contents().await);
 }

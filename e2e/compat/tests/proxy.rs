@@ -15,8 +15,6 @@ pub(crate) enum Fault {
     Hold(&'static str),
     /// Lists every keyspace as being created, as a member that has just started.
     JustStarted,
-    /// The same, without the list of tenants, as a member of 0.1.0.
-    JustStartedRelease,
     /// Lists the tenant `blue` with this keyspace, as a member that has seen a rollback before the others.
     RolledBackTo(u64),
     /// Shows a freeze for this load of cluster `c2` that has expired by the next request.
@@ -51,9 +49,6 @@ fn forward(mut client: TcpStream, member: SocketAddr, fault: Fault, hold: &Sende
     let (mut reader, mut head) = (BufReader::new(&client), String::new());
     while reader.read_line(&mut head)? > "\r\n".len() {}
     let path = head.split(' ').nth(1).unwrap_or_default();
-    if matches!(fault, Fault::JustStartedRelease) && path == "/v1/tenants" {
-        return client.write_all(b"HTTP/1.0 404 Not Found\r\n\r\n");
-    }
     let length = head
         .lines()
         .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
@@ -65,13 +60,11 @@ fn forward(mut client: TcpStream, member: SocketAddr, fault: Fault, hold: &Sende
         (Fault::Hold(end), _) if path.ends_with(end) && response.starts_with(b"HTTP/1.0 200") => {
             return hold.send(client).map_err(io::Error::other);
         }
-        (Fault::JustStarted | Fault::JustStartedRelease, "/v1/layout" | "/v1/keyspaces") => {
-            edit(&mut response, |body| {
-                for keyspace in body["keyspaces"].as_array_mut().unwrap() {
-                    keyspace["state"] = "Creating".into();
-                }
-            })
-        }
+        (Fault::JustStarted, "/v1/layout" | "/v1/keyspaces") => edit(&mut response, |body| {
+            for keyspace in body["keyspaces"].as_array_mut().unwrap() {
+                keyspace["state"] = "Creating".into();
+            }
+        }),
         (Fault::RolledBackTo(id), "/v1/tenants") => edit(&mut response, |body| {
             let mut tenants = body["tenants"].as_array_mut().unwrap().iter_mut();
             tenants.find(|tenant| tenant["name"] == "blue").unwrap()["keyspaceId"] = id.into();

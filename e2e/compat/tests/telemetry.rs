@@ -11,8 +11,7 @@ use tempfile::TempDir;
 
 use crate::build::Build;
 use crate::cluster::{Cluster, DEFAULT, FIRST_MEMBER, TIMEOUT};
-
-const RELEASE_WITHOUT_PEER_TRACES: &str = "d7ef0d03";
+use crate::records::LATEST_RELEASE;
 
 fn receivers(folder: &TempDir) -> (Collector, Prometheus) {
     let prometheus = Prometheus::receiving(folder.path(), &json!({"groups": []})).unwrap();
@@ -39,10 +38,10 @@ async fn traced_put(cluster: &Cluster, member: usize, keyspace: &str, trace: usi
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the git history, the Collector and Prometheus 3: cargo xtask setup"]
-async fn long_traces_leave_a_released_member_out_until_it_is_upgraded() {
+async fn long_a_trace_has_the_spans_of_a_member_of_the_latest_release() {
     let folder = tempfile::tempdir().unwrap();
     let (collector, _prometheus) = receivers(&folder);
-    let mut cluster = bootstrap(&Build::Release(RELEASE_WITHOUT_PEER_TRACES.to_owned()), &collector);
+    let mut cluster = bootstrap(&Build::Release(LATEST_RELEASE.to_owned()), &collector);
     cluster.put_keyspace("single", &json!({"shards": 1, "replicas": 1}));
     cluster.add_voter(&Build::Current);
     let wait_for = |trace: usize, span: &str, members: usize| {
@@ -67,22 +66,10 @@ async fn long_traces_leave_a_released_member_out_until_it_is_upgraded() {
         shard["voters"][1].is_string().then_some(()).ok_or(shard.to_string())
     })
     .unwrap();
-    for (first_trace, members) in [(1, 1), (3, 2)] {
-        if members == 2 {
-            cluster.restart(0, &Build::Current);
-            wait_until("the other member knows of the upgrade", TIMEOUT, || {
-                let list = cluster.get(1, "/v1/tenants");
-                let is_known = list["isUpgraded"] == true && cluster.get(1, "/v1/layout")["version"] == list["version"];
-                is_known.then_some(()).ok_or(list.to_string())
-            })
-            .unwrap();
-            cluster.wait_for_layout(1);
-        }
-        traced_put(&cluster, 1, DEFAULT, first_trace).await;
-        traced_put(&cluster, 1, "single", first_trace + 1).await;
-        wait_for(first_trace, "fsync", members);
-        wait_for(first_trace + 1, "peer write", members);
-    }
+    traced_put(&cluster, 1, DEFAULT, 1).await;
+    traced_put(&cluster, 1, "single", 2).await;
+    wait_for(1, "fsync", 2);
+    wait_for(2, "peer write", 2);
     let log = log::read(&cluster.directory().join(FIRST_MEMBER).with_extension("log"));
     assert!(log.contains(FIRST_MEMBER) && !log.contains("cannot be read"));
 }

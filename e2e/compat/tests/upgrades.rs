@@ -9,7 +9,7 @@ use althing_harness::workload::{Attach, Plan, Workload};
 use serde_json::json;
 
 use crate::build::{Build, NODE};
-use crate::cluster::{Cluster, DEFAULT, TIMEOUT};
+use crate::cluster::{Cluster, DEFAULT, FIRST_MEMBER, TIMEOUT};
 use crate::keyspace::SPLIT_KEY;
 use crate::records::LATEST_RELEASE;
 use crate::users::ROOT;
@@ -21,7 +21,8 @@ const WRITES_PER_STEP: usize = 200;
 /// A keyspace with authentication, beside the one under load.
 const TENANT: &str = "tenant";
 const CONTENDED: &str = "contended";
-const RELEASE_WITH_STORE_FORMAT_4: &str = "b916ebcb";
+/// With the store format of today, with format 4.
+const OUTDATED_RELEASES: [&str; 2] = ["d7ef0d03", "b916ebcb"];
 const RELEASE_WITHOUT_SHARD_MAP: &str = "90c2a615";
 
 /// Every member has clients of its own, at a rate that unoptimised members keep up with.
@@ -49,18 +50,7 @@ fn formats(cluster: &Cluster, member: usize) -> Formats {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the git history, from which it builds a release"]
 async fn long_a_released_cluster_is_upgraded_member_by_member_under_load() {
-    upgrade_under_load(LATEST_RELEASE, 6).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the git history, from which it builds a release"]
-async fn long_a_cluster_of_an_older_store_format_is_upgraded_and_refuses_a_rollback() {
-    upgrade_under_load(RELEASE_WITH_STORE_FORMAT_4, 4).await;
-}
-
-/// `store_format` is that of the commit; not every release reports it.
-async fn upgrade_under_load(commit: &str, store_format: u32) {
-    let release = Build::Release(commit.to_owned());
+    let release = Build::Release(LATEST_RELEASE.to_owned());
     // Not while the clients run: this may build it.
     Build::Current.binary(NODE);
     let mut cluster = Cluster::bootstrap(&release);
@@ -93,15 +83,12 @@ async fn upgrade_under_load(commit: &str, store_format: u32) {
     };
     load();
     replace(&mut cluster, 0, &Build::Current);
-    if formats(&cluster, 0).parts["store"] == store_format {
-        println!("rolling the canary back");
-        assert_eq!(formats(&cluster, 0).oldest_reader, "0.1.1");
-        replace(&mut cluster, 0, &release);
-        assert_eq!(formats(&cluster, 0), released);
-    }
+    println!("rolling the canary back");
+    assert_eq!(formats(&cluster, 0).oldest_reader, "0.1.1");
+    replace(&mut cluster, 0, &release);
+    assert_eq!(formats(&cluster, 0), released);
     for member in 0..MEMBERS {
         replace(&mut cluster, member, &Build::Current);
-        // A batch would stop the members that are not upgraded yet.
         cluster.client(0, CONTENDED).write_contended().await;
     }
     for member in 0..MEMBERS {
@@ -138,6 +125,33 @@ async fn upgrade_under_load(commit: &str, store_format: u32) {
             cluster.client(member, TENANT).login(ROOT).await.contents().await,
             contents
         );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the git history, from which it builds a release"]
+async fn long_a_member_stops_beside_an_outdated_release_whose_cluster_opens_once_all_have_stopped() {
+    for commit in OUTDATED_RELEASES {
+        let release = Build::Release(commit.to_owned());
+        let mut cluster = Cluster::bootstrap(&release);
+        for _ in 1..MEMBERS {
+            cluster.add_voter(&release);
+        }
+        cluster.wait_for_layout(MEMBERS);
+        cluster.client(0, DEFAULT).write_round(1).await;
+        cluster.stop(0);
+        assert_eq!(cluster.refusal(0, &Build::Current), Some(EXIT_OTHER_RELEASE.into()));
+        let log = althing_launcher::log::read(&cluster.directory().join(FIRST_MEMBER).with_extension("log"));
+        assert!(log.contains("Upgrade all members to 0.1.1 first"), "{log}");
+
+        let revision = cluster.client(1, DEFAULT).write_round(2).await.pop().unwrap();
+        let keys = cluster.client(1, DEFAULT).keys(revision).await;
+        (1..MEMBERS).for_each(|member| cluster.stop(member));
+        (0..MEMBERS).for_each(|member| cluster.start(member, &Build::Current));
+        for member in 0..MEMBERS {
+            cluster.wait_until_ready(member);
+            assert_eq!(cluster.client(member, DEFAULT).keys(revision).await, keys);
+        }
     }
 }
 

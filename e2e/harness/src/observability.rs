@@ -27,11 +27,8 @@ pub enum Kind {
 /// A metric's name as registered, and its type.
 pub type Metric = (&'static str, Kind);
 
-/// The metrics that a member of 0.1.0 exports.
-pub const MEMBER_METRICS: [Metric; 82] = *ALL_MEMBER_METRICS.first_chunk().expect("invariant: none is removed");
-
-/// The metrics that a member exports. New ones go last.
-pub const ALL_MEMBER_METRICS: &[Metric] = &[
+/// The metrics that a member exports.
+pub const MEMBER_METRICS: &[Metric] = &[
     ("althing_member_info", Kind::Gauge),
     ("althing_raft_leader", Kind::Gauge),
     ("althing_raft_has_leader", Kind::Gauge),
@@ -118,11 +115,8 @@ pub const ALL_MEMBER_METRICS: &[Metric] = &[
     ("althing_stepped_back", Kind::Gauge),
 ];
 
-/// The metrics that the operator of 0.1.0 exports.
-pub const OPERATOR_METRICS: [Metric; 14] = *ALL_OPERATOR_METRICS.first_chunk().expect("invariant: none is removed");
-
-/// The metrics that the operator exports. New ones go last.
-pub const ALL_OPERATOR_METRICS: &[Metric] = &[
+/// The metrics that the operator exports.
+pub const OPERATOR_METRICS: &[Metric] = &[
     ("althing_operator_reconcile", Kind::Counter),
     ("althing_operator_reconcile_duration_seconds", Kind::Histogram),
     ("althing_operator_leader", Kind::Gauge),
@@ -155,9 +149,9 @@ pub fn series(metric: Metric) -> Vec<String> {
 
 /// The names of all series that members and operator export.
 pub fn all_series() -> BTreeSet<String> {
-    ALL_MEMBER_METRICS
+    MEMBER_METRICS
         .iter()
-        .chain(ALL_OPERATOR_METRICS)
+        .chain(OPERATOR_METRICS)
         .copied()
         .flat_map(series)
         .collect()

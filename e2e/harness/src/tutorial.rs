@@ -13,7 +13,6 @@ use crate::paths;
 
 /// Some sections of a page.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Tutorial {
     /// The commands of each block.
     pub blocks: Vec<String>,

@@ -4,10 +4,10 @@
 //! process reserves a block of addresses or ports by binding a UDP socket that stands for the block. The kernel grants
 //! that socket to one process, whichever user runs it, and frees it however the process ends.
 
+use parking_lot::Mutex;
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::ops::Range;
-use std::sync::{Mutex, PoisonError};
 
 const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
@@ -47,7 +47,7 @@ impl Addresses {
     /// # Errors
     /// No port is left, or the host is not this machine's.
     pub fn reserve(host: Ipv4Addr) -> io::Result<Self> {
-        let mut ports = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ports = PORTS.lock();
         Ok(Self {
             client: free_port(&mut ports, host)?,
             peer: free_port(&mut ports, host)?,
@@ -61,7 +61,7 @@ impl Addresses {
 /// # Errors
 /// No address is left, or this system does not treat all of 127.0.0.0/8 as loopback.
 pub fn reserve_host() -> io::Result<Ipv4Addr> {
-    let mut hosts = HOSTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut hosts = HOSTS.lock();
     hosts.take().map(Ipv4Addr::from_bits)
 }
 

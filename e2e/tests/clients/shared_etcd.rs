@@ -14,7 +14,7 @@ use althing_harness::control_plane::ControlPlane;
 use althing_harness::ports::free_addresses;
 use althing_harness::single::Member;
 use althing_harness::system::System;
-use base64::prelude::{BASE64_STANDARD, Engine};
+use data_encoding::BASE64;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -348,7 +348,7 @@ fn one_of_two_kube_apiservers_moves_with_its_encrypted_secrets_and_the_other_see
     const OBJECTS: usize = 30;
     let bed = Bed::start("etcd");
     let folder = bed.folder.path();
-    let key = json!({"name": "first", "secret": BASE64_STANDARD.encode(rand::random::<[u8; 32]>())});
+    let key = json!({"name": "first", "secret": BASE64.encode(rand::random::<[u8; 32]>().as_ref())});
     let resources =
         json!([{"resources": ["secrets"], "providers": [{"secretbox": {"keys": [key]}}, {"identity": {}}]}]);
     let encryption =
@@ -384,8 +384,8 @@ fn one_of_two_kube_apiservers_moves_with_its_encrypted_secrets_and_the_other_see
     assert_eq!(keys(&bed.imported("get --prefix /b/ -wjson")), Value::Null);
     let secret = keys(&bed.imported("get --prefix /a/secrets/ --limit=1 -wjson"));
     assert!(
-        BASE64_STANDARD
-            .decode(secret[0]["value"].as_str().unwrap())
+        BASE64
+            .decode(secret[0]["value"].as_str().unwrap().as_bytes())
             .unwrap()
             .starts_with(b"k8s:enc:secretbox:v1:first:")
     );

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::process::Command;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use althing_harness::binaries::{OWN_PROFILE, build_node};
@@ -14,6 +14,7 @@ use althing_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use althing_proto::etcdserverpb::request_op::Request as Op;
 use althing_proto::etcdserverpb::{self as pb, kv_client::KvClient, lease_client::LeaseClient};
 use althing_proto::mvccpb::KeyValue;
+use parking_lot::Mutex;
 use rand::prelude::*;
 use tokio::runtime::Runtime;
 
@@ -121,7 +122,6 @@ fn three_members_killed_under_load_lose_no_write_although_the_takeover_is_killed
                 if let Ok(Ok(done)) = tokio::time::timeout(Duration::from_secs(2), put).await {
                     acknowledged
                         .lock()
-                        .unwrap()
                         .push((key, done.into_inner().header.unwrap().revision));
                 }
             }
@@ -129,7 +129,7 @@ fn three_members_killed_under_load_lose_no_write_although_the_takeover_is_killed
     });
     // One member is far behind the others.
     for (writes, killed) in [(500, 2..3), (1_550, 0..2)] {
-        wait("etcd takes writes", || acknowledged.lock().unwrap().len() >= writes);
+        wait("etcd takes writes", || acknowledged.lock().len() >= writes);
         servers[killed].iter_mut().for_each(|server| server.process = None);
     }
     for writer in writers {
@@ -138,7 +138,7 @@ fn three_members_killed_under_load_lose_no_write_although_the_takeover_is_killed
     }
     let has_all = |server: &Server| {
         let (_, found) = runtime.block_on(keys(server, 0)).unwrap();
-        for (key, revision) in acknowledged.lock().unwrap().iter() {
+        for (key, revision) in acknowledged.lock().iter() {
             let kv = &found[found
                 .binary_search_by_key(&key.as_bytes(), |kv| &kv.key[..])
                 .expect(key)];

@@ -74,16 +74,14 @@ fn without_scraping_panels_alerts_and_traces_show_members_tenants_and_the_operat
 
     let load = cluster.load();
     check_monitoring(&prometheus, &monitoring, &cluster);
-    for released in [
+    for name in [
         "groups",
         "groups_led",
         "groups_leaderless",
-        "proposals_pending",
-        "proposals_applied_total",
         "wal_bytes",
         "volume_free_bytes",
     ] {
-        let series = prometheus.query(&format!("althing_{released}")).unwrap();
+        let series = prometheus.query(&format!("althing_{name}")).unwrap();
         assert_eq!(series.len(), 4, "one for each member: {series:?}");
     }
     load.stop().unwrap().assert_sound();

@@ -34,8 +34,10 @@ impl Platform<'_> {
             let all = common.iter().chain(placeholders);
             all.fold((*block).clone(), |block, (word, value)| block.replace(word, value))
         };
-        let mut steps = Tutorial::default();
-        steps.blocks = blocks.iter().map(fill).collect();
+        let steps = Tutorial {
+            blocks: blocks.iter().map(fill).collect(),
+            ..Tutorial::default()
+        };
         self.terminal.follow(&steps)
     }
 

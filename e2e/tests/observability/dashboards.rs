@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use althing_harness::chart::Dashboard;
 use althing_harness::dashboard_schema;
-use althing_harness::observability::{ALL_MEMBER_METRICS, ALL_OPERATOR_METRICS, Metric, all_series, legend_labels};
+use althing_harness::observability::{MEMBER_METRICS, Metric, OPERATOR_METRICS, all_series, legend_labels};
 use althing_harness::paths::checkout;
 use althing_harness::promql::{metric, selectors};
 use serde_json::Value;
@@ -283,8 +283,8 @@ fn the_list_of_metrics_is_what_the_programs_register() {
             .map(str::to_owned)
             .collect()
     };
-    let members: BTreeSet<String> = listed(ALL_MEMBER_METRICS);
-    let operators: BTreeSet<String> = listed(ALL_OPERATOR_METRICS);
+    let members: BTreeSet<String> = listed(MEMBER_METRICS);
+    let operators: BTreeSet<String> = listed(OPERATOR_METRICS);
     assert_eq!(registered("node/src/telemetry/metrics.rs"), members);
     assert_eq!(registered("operator/src/metrics.rs"), operators);
 }

@@ -10,7 +10,7 @@
 use std::fmt::Write;
 use std::path::Path;
 
-use althing_harness::observability::{ALL_MEMBER_METRICS, ALL_OPERATOR_METRICS};
+use althing_harness::observability::{MEMBER_METRICS, OPERATOR_METRICS};
 use althing_harness::prometheus::{Period, Prometheus};
 
 use crate::exporter::samples;
@@ -70,13 +70,13 @@ fn clusters(minute: u64) -> Vec<String> {
                 lines.push(format!("{name}{{{}}} {value}", labels.join(",")));
             }
         };
-        add(ALL_OPERATOR_METRICS, &[("name", cluster)]);
+        add(OPERATOR_METRICS, &[("name", cluster)]);
         if !is_dead {
-            add(ALL_MEMBER_METRICS, &[("althing_cluster", cluster), ("pod", "first")]);
+            add(MEMBER_METRICS, &[("althing_cluster", cluster), ("pod", "first")]);
         }
         if cluster == "alive" && minute + 2 <= MINUTES {
             add(
-                ALL_MEMBER_METRICS,
+                MEMBER_METRICS,
                 &[("althing_cluster", cluster), ("pod", "second"), ("instance", "second")],
             );
         }

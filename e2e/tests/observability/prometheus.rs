@@ -8,7 +8,7 @@ use althing_harness::chart::{MONITORING, Monitoring};
 use althing_harness::command::wait_until;
 use althing_harness::discovery;
 use althing_harness::observability::{
-    ALL_MEMBER_METRICS, ALL_OPERATOR_METRICS, Scope, check_alerts, check_metrics, check_panels, fires_until, impatient,
+    MEMBER_METRICS, OPERATOR_METRICS, Scope, check_alerts, check_metrics, check_panels, fires_until, impatient,
     wait_for_alert, wait_for_resolved,
 };
 use althing_harness::prometheus::Prometheus;
@@ -136,8 +136,8 @@ fn prometheus_scrapes_members_and_operator_and_nothing_else_by_what_the_service_
 #[ignore = "needs Prometheus: cargo xtask setup"]
 fn every_query_returns_data_from_the_listed_metrics_and_a_dead_member_fires_its_alert() {
     let monitoring = monitoring();
-    let mut members: Vec<Exporter> = (0..3).map(|id| Exporter::start(id, ALL_MEMBER_METRICS)).collect();
-    let operator = Exporter::start(0, ALL_OPERATOR_METRICS);
+    let mut members: Vec<Exporter> = (0..3).map(|id| Exporter::start(id, MEMBER_METRICS)).collect();
+    let operator = Exporter::start(0, OPERATOR_METRICS);
     let targets: Vec<Value> = members
         .iter()
         .enumerate()
@@ -176,7 +176,7 @@ fn every_query_returns_data_from_the_listed_metrics_and_a_dead_member_fires_its_
     // Until the next scrape of the other members is stored.
     let before = members[0].scrapes();
     fires_until(&prometheus, name, &labels, LIMIT, || members[0].scrapes() > before + 1).unwrap();
-    let back = Exporter::start_at(address, 1, ALL_MEMBER_METRICS);
+    let back = Exporter::start_at(address, 1, MEMBER_METRICS);
     wait_for_resolved(&prometheus, name, &labels, LIMIT).unwrap();
     back.stop();
 }

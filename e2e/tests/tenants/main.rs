@@ -16,11 +16,12 @@ mod step;
 mod tenant;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
 use althing_harness::command::wait_until;
+use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -125,7 +126,7 @@ fn run_with(plans: &[Plan], side_by_side: usize, runner: Runner) -> BTreeMap<Str
     let mut server = ApiServer::start(&folder, plans.iter().any(Plan::upgrades));
     let (platform, queue) = (server.platform.clone(), Mutex::new(plans.iter()));
     let (counts, failed) = (Counts::default(), Mutex::new(Vec::new()));
-    let next = || queue.lock().unwrap().next();
+    let next = || queue.lock().next();
     let work = || {
         while let Some(plan) = next() {
             let began = Instant::now();
@@ -133,7 +134,7 @@ fn run_with(plans: &[Plan], side_by_side: usize, runner: Runner) -> BTreeMap<Str
                 Ok(()) => println!("{} has passed in {:.0?}", plan.name, began.elapsed()),
                 Err(report) => {
                     println!("{report}");
-                    failed.lock().unwrap().push(&plan.name);
+                    failed.lock().push(&plan.name);
                 }
             }
         }
@@ -146,7 +147,7 @@ fn run_with(plans: &[Plan], side_by_side: usize, runner: Runner) -> BTreeMap<Str
         }
     });
     drop(server);
-    let (counts, failed) = (counts.into_inner().unwrap(), failed.into_inner().unwrap());
+    let (counts, failed) = (counts.into_inner(), failed.into_inner());
     println!("{counts:?}");
     assert!(
         failed.is_empty(),

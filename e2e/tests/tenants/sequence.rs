@@ -121,7 +121,7 @@ impl<'a> Sequence<'a> {
     }
 
     pub(crate) fn count(&self, what: impl Into<String>) {
-        *self.counts.lock().unwrap().entry(what.into()).or_default() += 1;
+        *self.counts.lock().entry(what.into()).or_default() += 1;
     }
 
     pub(crate) fn note(&mut self, what: &str) {

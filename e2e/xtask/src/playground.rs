@@ -13,9 +13,8 @@ use std::time::Duration;
 use althing_harness::browser::run_script;
 use althing_harness::command::{self, run as run_program, run_inherited};
 use althing_harness::{Error, Result, host, image, paths};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use clap::Args;
+use data_encoding::BASE64;
 use serde_json::{Map, json};
 
 use crate::test_build;
@@ -155,7 +154,7 @@ fn import_map(source: &Path) -> Result<String> {
         if file.extension() == Some(OsStr::new("js")) {
             let name = format!("page/{}", file.file_name().unwrap_or_default().display());
             // The comment gives it its name in stack traces.
-            let script = STANDARD.encode(format!("{}//# sourceURL={name}", read(&file)?));
+            let script = BASE64.encode(format!("{}//# sourceURL={name}", read(&file)?).as_ref());
             imports.insert(
                 name,
                 format!("data:text/javascript;charset=utf-8;base64,{script}").into(),
@@ -176,7 +175,7 @@ fn page() -> Result<PathBuf> {
          <script type=\"importmap\">{}</script>\n\
          <script type=\"module\">import 'page/main.js';</script>",
         read(&folder.join("althing_playground.js"))?,
-        STANDARD.encode(compressed(&folder.join(MODULE))?),
+        BASE64.encode(compressed(&folder.join(MODULE))?.as_ref()),
         import_map(&source)?
     );
     let page = read(&source.join("index.html"))?.replace("<!-- style -->", &style);

@@ -46,18 +46,6 @@ pub enum AdminError {
     },
 }
 
-impl AdminError {
-    /// Whether the node does not know the path because its version is older. If only the member or shard in the path is
-    /// missing, the node answers with a [`Problem`].
-    #[must_use]
-    pub fn unknown_path(&self) -> bool {
-        match self {
-            Self::Transport { source, .. } => source.status() == Some(reqwest::StatusCode::NOT_FOUND),
-            Self::Refused { .. } => false,
-        }
-    }
-}
-
 /// A client of one node's admin API. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct AdminClient {
@@ -297,16 +285,6 @@ impl AdminClient {
     /// See [`AdminError`].
     pub async fn end_load(&self, name: &str, request: &LoadedRequest) -> Result<KeyspaceStatus, AdminError> {
         self.send(Method::POST, &paths::LOADED.replace("{name}", name), Some(request))
-            .await
-    }
-
-    /// Has a keyspace refuse writes, or take them again. Only the meta group's leader does this.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn set_frozen(&self, name: &str, is_frozen: bool) -> Result<KeyspaceStatus, AdminError> {
-        let method = if is_frozen { Method::POST } else { Method::DELETE };
-        self.send(method, &paths::FREEZE.replace("{name}", name), None::<&()>)
             .await
     }
 

@@ -1,6 +1,6 @@
 //! What keeps a member or a keyspace from serving in full. Programs decide by the kinds; messages are for people.
 
-use crate::{CORRUPT_PREFIX, KeyspaceStatus, OVERCOMMITTED_PREFIX};
+use crate::CORRUPT_PREFIX;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -13,7 +13,6 @@ pub const RETRY_PATH: &str = "/v1/shards/{id}/retry";
 
 /// All conditions that hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct Conditions {
     /// Those of the member that responds, the gravest first.
     pub member: Vec<MemberCondition>,
@@ -32,7 +31,6 @@ impl Conditions {
 /// A condition of a keyspace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "kind")]
-#[non_exhaustive]
 pub enum KeyspaceCondition {
     /// It refuses writes for a rollback.
     Frozen,
@@ -51,7 +49,6 @@ pub enum KeyspaceCondition {
 
 /// A condition of a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct MemberCondition {
     /// Which one.
     pub kind: MemberConditionKind,
@@ -61,7 +58,6 @@ pub struct MemberCondition {
 
 /// The kind of a [`MemberCondition`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub enum MemberConditionKind {
     /// It has the alarm CORRUPT.
     Corrupt,
@@ -101,7 +97,7 @@ impl MemberCondition {
             Kind::Corrupt => CORRUPT_PREFIX,
             Kind::VolumeFull => "the volume is almost full: writes are refused: ",
             Kind::MemoryFull => "writes are refused: ",
-            Kind::QuotasOvercommitted => OVERCOMMITTED_PREFIX,
+            Kind::QuotasOvercommitted => "quotas exceed the volume: ",
             Kind::NotReady
             | Kind::ConnectionsFull
             | Kind::ConnectionsOvercommitted
@@ -110,46 +106,6 @@ impl MemberCondition {
             | Kind::Unknown => "",
         };
         format!("{prefix}{}", self.message)
-    }
-}
-
-/// Reads conditions from the sentences of members that do not serve [`PATH`].
-pub mod legacy {
-    use super::{CORRUPT_PREFIX, OVERCOMMITTED_PREFIX};
-    use super::{Conditions, KeyspaceCondition, KeyspaceStatus, MemberCondition, MemberConditionKind};
-
-    /// The condition in a member's `not_ready_reason`, if it is `Corrupt` or `QuotasOvercommitted`.
-    #[must_use]
-    pub fn of_member(not_ready_reason: &str) -> Option<MemberCondition> {
-        let prefixes = [
-            (MemberConditionKind::Corrupt, CORRUPT_PREFIX),
-            (MemberConditionKind::QuotasOvercommitted, OVERCOMMITTED_PREFIX),
-        ];
-        prefixes.into_iter().find_map(|(kind, prefix)| {
-            let message = not_ready_reason.strip_prefix(prefix)?;
-            Some(MemberCondition::new(kind, message.to_owned()))
-        })
-    }
-
-    /// The conditions of keyspaces, as the leader of the meta group lists them.
-    #[must_use]
-    pub fn of_keyspaces(keyspaces: &[KeyspaceStatus]) -> Conditions {
-        let conditions = |keyspace: &KeyspaceStatus| {
-            let says = |words: &str| keyspace.message.contains(words);
-            let is_over_share = says("share of the memory");
-            let all = [
-                says("frozen for a rollback").then_some(KeyspaceCondition::Frozen),
-                keyspace.loading.then_some(KeyspaceCondition::Loading),
-                (keyspace.full && !is_over_share).then_some(KeyspaceCondition::OverQuota),
-                (keyspace.full && is_over_share).then_some(KeyspaceCondition::OverMemoryShare),
-            ];
-            let held: Vec<KeyspaceCondition> = all.into_iter().flatten().collect();
-            (!held.is_empty()).then(|| (keyspace.name.clone(), held))
-        };
-        Conditions {
-            keyspaces: keyspaces.iter().filter_map(conditions).collect(),
-            ..Conditions::default()
-        }
     }
 }
 
@@ -169,14 +125,5 @@ mod tests {
             [KeyspaceCondition::Unknown, KeyspaceCondition::Frozen]
         );
         assert_eq!(conditions.of_keyspace("green"), []);
-    }
-
-    #[test]
-    fn released_operators_find_their_prefixes_in_the_sentences() {
-        for kind in [MemberConditionKind::Corrupt, MemberConditionKind::QuotasOvercommitted] {
-            let condition = MemberCondition::new(kind, "why".to_owned());
-            assert_eq!(legacy::of_member(&condition.sentence()), Some(condition));
-        }
-        assert_eq!(legacy::of_member("it has no leader"), None);
     }
 }

@@ -8,7 +8,6 @@ pub const PATH: &str = "/v1/members/{id}/disruption";
 
 /// What a member is to go without.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Disruption {
     /// Its process, for a while.
     Stop,
@@ -18,7 +17,6 @@ pub enum Disruption {
 
 /// The state of a voter's replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ReplicaState {
     /// It responds to its leader, and has nearly all of the log.
     CaughtUp,
@@ -32,7 +30,6 @@ pub enum ReplicaState {
 
 /// A voter of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Voter {
     /// The state of its replica.
     pub state: ReplicaState,
@@ -57,7 +54,6 @@ impl Voter {
 
 /// What a disruption does to a shard, the mildest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub enum Impact {
     /// Nothing that its clients notice.
     None,
@@ -94,7 +90,6 @@ pub fn impact(disruption: Disruption, own: Voter, others: &[Voter]) -> Impact {
 /// What the disruptions of a member do to one of its groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct ShardImpact {
     /// Group id.
     pub id: u64,
@@ -123,7 +118,6 @@ impl ShardImpact {
 /// Whether a member may stop now, or lose its volume.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct DisruptionReport {
     /// The member's name.
     pub name: String,

@@ -154,8 +154,21 @@ pub struct NodeStatus {
 /// How [`NodeStatus::not_ready_reason`] begins while the member has the alarm CORRUPT.
 pub const CORRUPT_PREFIX: &str = "CORRUPT: ";
 
-/// How [`NodeStatus::not_ready_reason`] begins while the quotas of a ready member's keyspaces exceed its volume.
-pub const OVERCOMMITTED_PREFIX: &str = "quotas exceed the volume: ";
+/// A field of a response that has no other value any more.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AlwaysTrue;
+
+impl<'de> Deserialize<'de> for AlwaysTrue {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        bool::deserialize(deserializer).map(|_| Self)
+    }
+}
+
+impl Serialize for AlwaysTrue {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bool(true)
+    }
+}
 
 /// What a node's program reads and writes: this decides which other release can take its place.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -10,7 +10,7 @@
 //!
 //! Whoever finds a prepared load asks the source to [`DepartureAction::Thaw`]. The response says whether to swap or to release it.
 //! If the source is lost, a person may swap the load in. So a source that returns much later stays closed until it is told the
-//! [`Departure::settlement`]. No mover thaws it by itself, because a third cluster may serve the tenant from a backup.
+//! [`Departure::outcome`]. No mover thaws it by itself, because a third cluster may serve the tenant from a backup.
 //!
 //! An etcd decides nothing. So its load is prepared before the fence is raised, and aborted before that is lifted.
 //!
@@ -40,12 +40,12 @@ pub const SWITCH_SECONDS: u64 = 3;
 /// What one cluster knows of the migrations of a keyspace's name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", default)]
-#[non_exhaustive]
 pub struct MigrationState {
     /// Id of the cluster.
     pub cluster: String,
-    /// Whether all its members know migrations.
-    pub is_supported: bool,
+    /// Always true. Jobs of 0.1.1, which may outlive an upgrade, wait for it.
+    #[schema(value_type = bool)]
+    pub is_supported: crate::AlwaysTrue,
     /// The tenant of this name.
     pub tenant: Option<TenantInfo>,
     /// The revision with which its load has ended; 0 without one.
@@ -63,7 +63,6 @@ pub struct MigrationState {
 /// A tenant that leaves a cluster, or has left it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Departure {
     /// Name of its keyspace.
     pub keyspace: String,
@@ -126,17 +125,10 @@ impl Departure {
             _ => None,
         }
     }
-
-    /// The [action after](Self::action_after) its [outcome](Self::outcome).
-    #[must_use]
-    pub fn settlement(&self, target: &MigrationState) -> Option<DepartureAction> {
-        self.action_after(self.outcome(target)?)
-    }
 }
 
 /// What the target knows of the load of a [`Departure`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum LoadOutcome {
     /// It may still be swapped in.
     UnderWay,
@@ -156,7 +148,6 @@ pub enum LoadOutcome {
 
 /// How far a [`Departure`] is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub enum DeparturePhase {
     /// It may still be thawed.
     #[default]
@@ -170,7 +161,6 @@ pub enum DeparturePhase {
 /// A step of a [`Departure`]. Those that name another freeze than the present one change nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
-#[non_exhaustive]
 pub enum DepartureAction {
     /// Stops all changes of keys, leases, users and settings.
     Freeze {
@@ -194,7 +184,6 @@ pub enum DepartureAction {
 /// A staged load, as a migration sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", default)]
-#[non_exhaustive]
 pub struct IncomingLoad {
     /// Id of its keyspace.
     pub id: u32,
@@ -213,7 +202,6 @@ pub struct IncomingLoad {
 /// A step of the load with this id. A caller who [releases](Self::Release) one whose tenant is handed over loses that tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub enum PreparationAction {
     /// Cancels it if it does not fit its quota. Its mover loads nothing meanwhile.
     CheckQuota(u32),
@@ -235,7 +223,6 @@ pub enum PreparationAction {
 /// How far a mover is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", default)]
-#[non_exhaustive]
 pub struct MigrationProgress {
     /// Id of its load.
     pub load: u32,
@@ -253,7 +240,6 @@ pub struct MigrationProgress {
 
 /// What a mover does.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub enum MoverPhase {
     /// It reads all keys.
     #[default]
@@ -270,7 +256,6 @@ pub enum MoverPhase {
 
 /// Tells a mover to switch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct SwitchRequest {
     /// The tenant's port at the target; absent: the one that it has.
     #[serde(default)]
@@ -282,6 +267,10 @@ mod tests {
     use super::DepartureAction::{Confirm, HandOver, Thaw};
     use super::DeparturePhase::{Frozen, HandedOver, Moved};
     use super::*;
+
+    fn settlement(departure: &Departure, target: &MigrationState) -> Option<DepartureAction> {
+        departure.action_after(departure.outcome(target)?)
+    }
 
     #[test]
     fn a_source_thaws_only_if_its_target_has_neither_the_load_nor_the_tenant() {
@@ -316,7 +305,7 @@ mod tests {
                 }),
                 ..MigrationState::default()
             };
-            assert_eq!(departure.settlement(&target), action, "{phase:?} {target:?}");
+            assert_eq!(settlement(&departure, &target), action, "{phase:?} {target:?}");
             let moved_on = MigrationState {
                 departure: tenant.map(|(uid, keyspace_id)| Departure {
                     uid: uid.to_owned(),
@@ -326,7 +315,7 @@ mod tests {
                 tenant: None,
                 ..target
             };
-            assert_eq!(departure.settlement(&moved_on), action, "{phase:?} {moved_on:?}");
+            assert_eq!(settlement(&departure, &moved_on), action, "{phase:?} {moved_on:?}");
         }
     }
 
@@ -359,7 +348,7 @@ mod tests {
                     ..MigrationState::default()
                 };
                 assert_eq!(departure(2).outcome(&target), Some(outcome));
-                assert_eq!(departure(2).settlement(&target), action, "{target:?}");
+                assert_eq!(settlement(&departure(2), &target), action, "{target:?}");
             }
         }
     }
@@ -383,7 +372,7 @@ mod tests {
                 highest_forgotten,
                 ..MigrationState::default()
             };
-            assert_eq!(departure.settlement(&target), action, "{departure:?} {target:?}");
+            assert_eq!(settlement(&departure, &target), action, "{departure:?} {target:?}");
         }
     }
 }

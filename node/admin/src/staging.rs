@@ -43,7 +43,6 @@ pub const ENDED_LEASES_MAX: usize = 1_000;
 /// Begins a load, or finds an interrupted one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct StageRequest {
     /// Name of the keyspace.
     pub keyspace: String,
@@ -72,7 +71,6 @@ pub struct StageRequest {
 /// A load.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct StagedLoad {
     /// Id of the hidden keyspace, which it keeps after the swap.
     pub id: u32,
@@ -89,7 +87,6 @@ pub struct StagedLoad {
 
 /// How far a [`StagedLoad`] is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub enum LoadPhase {
     /// It takes keys.
     #[default]
@@ -108,7 +105,6 @@ pub enum LoadPhase {
 /// Drops the history of a load that follows its source. All keys, and all changes up to the revision, must be loaded: earlier ones
 /// are ignored from now on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct CompactRequest {
     /// At most [`EndRequest::compacted`].
     pub revision: i64,
@@ -117,7 +113,6 @@ pub struct CompactRequest {
 /// Ends the keys of a load. When it is repeated, only the leases count.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct EndRequest {
     /// As [`crate::load::LoadedRequest::revision`].
     pub revision: i64,
@@ -131,7 +126,6 @@ pub struct EndRequest {
 /// Checks that a load fits its quota, and freezes the keyspace that it replaces, if there is one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct FreezeRequest {
     /// Gives the load the frozen keyspace's users, in place of its own. Users that are loaded afterwards are added as in place.
     #[serde(default)]
@@ -145,7 +139,6 @@ pub struct FreezeRequest {
 /// Swaps a load in.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct SwapRequest {
     /// With an order that is not forced: the revision in a header of the frozen keyspace, up to which all changes are saved.
     #[serde(default)]

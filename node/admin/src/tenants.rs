@@ -1,7 +1,7 @@
 //! Tenants: the identity that a keyspace's name lacks, deletions that can be undone, and orders that are carried out once.
 //!
 //! A tenant keeps its UID when a [load](crate::staging) gives it another keyspace id. Changes go to the leader of the meta group,
-//! and each may be repeated. Members of 0.1.0 answer these paths with a plain 404; [`legacy`] stands in for them.
+//! and each may be repeated.
 
 use crate::migration::Departure;
 use serde::{Deserialize, Serialize};
@@ -44,14 +44,14 @@ pub fn parse_state_id(text: &str) -> Option<(&str, u32)> {
 /// The tenants of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct TenantList {
     /// Id of the cluster.
     pub cluster: String,
     /// Version of the shard map.
     pub version: u64,
-    /// Whether all members know staged loads and grace periods. Otherwise these are refused as `Unavailable`.
-    pub is_upgraded: bool,
+    /// Always true. Jobs of 0.1.1, which may outlive an upgrade, wait for it.
+    #[schema(value_type = bool)]
+    pub is_upgraded: crate::AlwaysTrue,
     /// The cluster's level, which rises once all members run a release, and never falls. 0 before [`CLOSED_LEVEL`].
     #[serde(default)]
     pub level: u32,
@@ -95,7 +95,6 @@ impl TenantList {
 /// A tenant.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct TenantInfo {
     /// Name of its keyspace.
     pub name: String,
@@ -121,7 +120,6 @@ pub struct TenantInfo {
 
 /// Whether a tenant serves, by the shard map.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub enum TenantPhase {
     /// It has no shard yet, and so no key.
     Creating,
@@ -139,9 +137,8 @@ pub enum TenantPhase {
     Unknown,
 }
 
-/// The query of `PUT /v1/keyspaces/{name}`. Members of 0.1.0 ignore it.
+/// The query of `PUT /v1/keyspaces/{name}`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct KeyspaceQuery {
     /// Marks a keyspace that this request creates as [`TenantInfo::temporary`].
     #[serde(default)]
@@ -164,7 +161,6 @@ impl KeyspaceQuery {
 /// Deletes a tenant. It is `Deleted` at once, and the request succeeds when its shards have closed themselves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-#[non_exhaustive]
 pub struct DeletionRequest {
     /// For how long it can be brought back. A repeated request can only shorten that, so 0 purges a deleted tenant. Shards that
     /// cannot be closed put the purge off by a minute, and for as long as most of their holders are silent.
@@ -174,7 +170,6 @@ pub struct DeletionRequest {
 /// An order to roll a keyspace back. It belongs to the name, and outlives the tenant.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Order {
     /// Name of the keyspace.
     pub keyspace: String,
@@ -188,7 +183,6 @@ pub struct Order {
 
 /// How far an [`Order`] is. Only `Open` ever changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub enum OrderState {
     /// Its holder may carry it out.
     #[default]
@@ -204,7 +198,6 @@ pub enum OrderState {
 /// CAs. It forgets that at a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct RevocationRequest {
     /// A version of the shard map that has the keyspace's present CAs.
     pub version: u64,
@@ -213,43 +206,7 @@ pub struct RevocationRequest {
 /// Exempts etcd calls from their keyspace's limits, as the metadata `althing-platform-token`. It logs nobody in. Without `Debug`:
 /// it is a secret.
 #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct PlatformToken {
     /// Valid at all members.
     pub token: String,
-}
-
-/// The tenants of members that do not serve [`LIST_PATH`].
-pub mod legacy {
-    use super::{TenantInfo, TenantList, TenantPhase, state_id};
-    use crate::{KeyspaceState, KeyspaceStatus};
-
-    /// Such members tell a restore test's keyspace only by its name.
-    const TEST_PREFIX: &str = "restore-test-";
-
-    /// The tenants that these keyspaces become by an upgrade.
-    #[must_use]
-    pub fn of_keyspaces(cluster: &str, keyspaces: &[KeyspaceStatus]) -> TenantList {
-        let tenant = |keyspace: &KeyspaceStatus| TenantInfo {
-            name: keyspace.name.clone(),
-            uid: state_id(cluster, keyspace.id),
-            keyspace_id: keyspace.id,
-            phase: match keyspace.state {
-                KeyspaceState::Dropping => TenantPhase::Dropping,
-                KeyspaceState::Creating | KeyspaceState::Active if keyspace.loading => TenantPhase::Loading,
-                KeyspaceState::Creating if keyspace.shards.is_empty() => TenantPhase::Creating,
-                // A member that has just started lists every keyspace as being created.
-                KeyspaceState::Creating | KeyspaceState::Active => TenantPhase::Live,
-            },
-            port: keyspace.port,
-            purge_at: None,
-            temporary: keyspace.name.starts_with(TEST_PREFIX),
-            closing: false,
-        };
-        TenantList {
-            cluster: cluster.to_owned(),
-            tenants: keyspaces.iter().map(tenant).collect(),
-            ..TenantList::default()
-        }
-    }
 }

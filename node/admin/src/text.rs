@@ -1,6 +1,8 @@
 //! Keys as text. etcd's keys are bytes; JSON, YAML and terminals need readable text that converts back to the same
 //! bytes.
 
+use data_encoding::HEXLOWER_PERMISSIVE;
+
 /// Why a text is not a valid key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -66,8 +68,8 @@ pub fn read_key(text: &str) -> Result<Vec<u8>, KeyTextError> {
             Some(b'\\') => Some((b'\\', 2)),
             Some(b'x') => bytes
                 .get(at + 2..at + 4)
-                .and_then(|digits| Some(hex(digits[0])? << 4 | hex(digits[1])?))
-                .map(|byte| (byte, 4)),
+                .and_then(|digits| HEXLOWER_PERMISSIVE.decode(digits).ok())
+                .map(|byte| (byte[0], 4)),
             Some(_) | None => None,
         };
         let Some((byte, length)) = escape else {
@@ -80,15 +82,6 @@ pub fn read_key(text: &str) -> Result<Vec<u8>, KeyTextError> {
         at += length;
     }
     Ok(key)
-}
-
-fn hex(digit: u8) -> Option<u8> {
-    match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        b'A'..=b'F' => Some(digit - b'A' + 10),
-        _ => None,
-    }
 }
 
 #[cfg(test)]

@@ -241,8 +241,8 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Metered<B> {
 mod tests {
     use super::*;
     use crate::unary::Answer;
+    use parking_lot::Mutex;
     use std::future::poll_fn;
-    use std::sync::Mutex;
     use std::task::Waker;
 
     /// Writes down what passes, and has what follows wait for a moment.
@@ -255,7 +255,7 @@ mod tests {
         }
 
         fn transfer(&self, bytes: usize, _: bool) -> Duration {
-            self.0.lock().unwrap().push(bytes);
+            self.0.lock().push(bytes);
             Duration::from_millis(1)
         }
     }
@@ -297,9 +297,6 @@ mod tests {
             arrived.extend_from_slice(&frame.unwrap().into_data().unwrap());
         }
         assert!(arrived == sent && body.is_end_stream());
-        assert_eq!(
-            *slow.0.lock().unwrap(),
-            [PIECE_BYTES, PIECE_BYTES, 600_000 - 2 * PIECE_BYTES]
-        );
+        assert_eq!(*slow.0.lock(), [PIECE_BYTES, PIECE_BYTES, 600_000 - 2 * PIECE_BYTES]);
     }
 }

@@ -6,8 +6,9 @@ use axum::body::{Body, BodyDataStream};
 use bytes::{Buf, Bytes};
 use flate2::bufread::GzDecoder;
 use futures::stream::{self, Fuse, Stream, StreamExt};
+use parking_lot::Mutex;
 use std::io::Read;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tonic::Status;
 
 /// tonic's limit for services that set none.
@@ -53,7 +54,7 @@ impl Arrivals {
     }
 
     fn grow(&self, bytes: usize) -> Result<(), Status> {
-        self.room.lock().unwrap_or_else(PoisonError::into_inner).grow(bytes)
+        self.room.lock().grow(bytes)
     }
 
     /// Empty at the end. Of one that is cut off or too long, tonic gets enough to refuse it.

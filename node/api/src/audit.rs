@@ -7,9 +7,9 @@ mod budget;
 pub(crate) mod calls;
 
 use budget::{AuditBudget, AuditSource, LineKind};
+use parking_lot::{Mutex, MutexGuard};
 use std::fmt::Display;
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The target of the lines, by which filters find them.
@@ -22,7 +22,7 @@ const FIELD_BYTES_MAX: usize = 256;
 static BUDGET: Mutex<AuditBudget> = Mutex::new(AuditBudget::new());
 
 fn budget() -> MutexGuard<'static, AuditBudget> {
-    BUDGET.lock().unwrap_or_else(PoisonError::into_inner)
+    BUDGET.lock()
 }
 
 /// Renews the budget, and logs how many lines it has dropped.

@@ -95,13 +95,8 @@ impl ClientCertificate {
         let _ = self.kind.set(kind);
     }
 
-    /// Notes that a certificate was shown and verified, with its common name if it has one.
-    pub fn verified(&self, common_name: Option<&str>) {
-        self.verified_for(common_name, None);
-    }
-
-    /// As [`Self::verified`], for one that may name a tenant's UID. That counts only beside a common name with a keyspace.
-    pub fn verified_for(&self, common_name: Option<&str>, tenant: Option<String>) {
+    /// Notes that a certificate was shown and verified, with its common name. The UID of a tenant counts only beside a common name with a keyspace.
+    pub fn verified(&self, common_name: Option<&str>, tenant: Option<String>) {
         let kind = self.kind.get().cloned().unwrap_or(CertificateKind::Cluster);
         let name = common_name.unwrap_or_default();
         let common_name = match &kind {
@@ -139,10 +134,10 @@ mod tests {
         let certificate = ClientCertificate::default();
         let clone = certificate.clone();
         assert!(!clone.is_verified());
-        certificate.verified(Some("root"));
+        certificate.verified(Some("root"), None);
         assert_eq!(clone.common_name().map(CommonName::as_str), Some("root"));
         let nameless = ClientCertificate::default();
-        nameless.verified(Some(""));
+        nameless.verified(Some(""), None);
         assert!(nameless.is_verified() && nameless.common_name().unwrap().non_empty().is_none());
         assert_eq!(
             ClusterCredential::of(nameless.common_name()),
@@ -162,7 +157,7 @@ mod tests {
         ] {
             let certificate = ClientCertificate::default();
             certificate.classify(CertificateKind::Keyspace("orders".into()));
-            certificate.verified(name);
+            certificate.verified(name, None);
             assert_eq!(certificate.common_name().map(CommonName::as_str), Some(expected));
         }
     }

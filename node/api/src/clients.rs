@@ -3,10 +3,11 @@
 use crate::client_certificate::CommonName;
 use crate::virtual_hosts::ClientAddress;
 use http::Extensions;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Most clients that are listed. For another one, those are forgotten that have no stream open; if all have, the other one is
 /// not listed.
@@ -90,7 +91,7 @@ impl Drop for StreamWatches {
 
 impl Clients {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ClientId, Arc<Counts>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Where to count what the sender of a request has; `extensions` are those of the request.

@@ -44,11 +44,6 @@ impl HealthSwitch {
         Self { reporter }
     }
 
-    /// Reports whether this member serves now.
-    pub async fn refresh(&self, keyspace: &dyn Keyspace) {
-        self.set(keyspace.serving()).await;
-    }
-
     /// Reports that this member does not serve, at the beginning of a graceful shutdown.
     pub async fn shut_down(&self) {
         self.set(false).await;

@@ -5,8 +5,7 @@
 
 mod keys;
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use data_encoding::BASE64URL_NOPAD;
 use keys::Key;
 use serde_json::{Map, Value, json};
 
@@ -128,25 +127,26 @@ impl Jwt {
     /// If there is no key to sign with, or ring refuses.
     pub fn sign(&self, claims: &JwtClaims) -> Result<String, JwtError> {
         let sign = self.key.sign.as_ref().ok_or(JwtError::VerifyOnly)?;
-        let part = |json: Value| URL_SAFE_NO_PAD.encode(json.to_string());
+        let part = |json: Value| BASE64URL_NOPAD.encode(json.to_string().as_ref());
         let header = json!({ "alg": self.method, "typ": "JWT" });
         let signed = format!("{}.{}", part(header), part(claims.write()));
         let signature = sign(signed.as_bytes()).map_err(|_| JwtError::Signing)?;
-        Ok(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)))
+        Ok(format!("{signed}.{}", BASE64URL_NOPAD.encode(signature.as_ref())))
     }
 
     /// What a token says, if it was signed with this key. Whether it still counts is the caller's business.
     #[must_use]
     pub fn verify(&self, token: &str) -> Option<JwtClaims> {
-        let object =
-            |part: &str| serde_json::from_slice::<Map<String, Value>>(&URL_SAFE_NO_PAD.decode(part).ok()?).ok();
+        let object = |part: &str| {
+            serde_json::from_slice::<Map<String, Value>>(&BASE64URL_NOPAD.decode(part.as_bytes()).ok()?).ok()
+        };
         let (signed, signature) = token.rsplit_once('.')?;
         let (header, claims) = signed.split_once('.')?;
         // The token does not choose how it is checked. It could say `none`, or take the public key for a secret.
         if object(header)?.get("alg")?.as_str()? != self.method {
             return None;
         }
-        let signature = URL_SAFE_NO_PAD.decode(signature).ok()?;
+        let signature = BASE64URL_NOPAD.decode(signature.as_bytes()).ok()?;
         if !(self.key.verify)(signed.as_bytes(), &signature) {
             return None;
         }

@@ -67,6 +67,6 @@ pub use open_connections::OpenConnections;
 pub use origins::{NoOrigin, Origins};
 pub use root_user::RootUser;
 pub use scheduling::{ConnectionKeyspace, ConnectionScheduler};
-pub use server::{ClientServer, Limits, ServerSettings, serve, serve_scheduled, server};
+pub use server::{ClientServer, Limits, ServerSettings, serve, server};
 pub use services::restored_users;
 pub use virtual_hosts::{PortGuard, PortService, VirtualHosts};

@@ -7,14 +7,14 @@ use crate::errors::{auth_refused, status_of};
 use crate::jwt::{Jwt, JwtClaims, JwtError};
 use crate::keyspace::{AuthError, AuthState, KeyspaceError};
 use althing_auth::{AccessError, Claims, Guesser, Guesses, Identity, sign, verify};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bcrypt::HashParts;
 use bytes::Bytes;
+use data_encoding::BASE64;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant, SystemTime};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Code, Status};
@@ -231,8 +231,8 @@ pub(crate) fn is_usable(hash: &str) -> bool {
 
 /// A hash that a client has made itself and sends in base64. Nothing: a hash that no password has.
 pub(crate) fn given_hash(encoded: &str) -> Result<String, Status> {
-    let decoded = STANDARD
-        .decode(encoded)
+    let decoded = BASE64
+        .decode(encoded.as_bytes())
         .ok()
         .and_then(|hash| String::from_utf8(hash).ok());
     let usable = decoded.filter(|hash| hash.is_empty() || is_usable(hash));
@@ -274,7 +274,7 @@ impl Logins {
     }
 
     fn guesses(&self) -> MutexGuard<'_, Guesses> {
-        self.guesses.lock().unwrap_or_else(PoisonError::into_inner)
+        self.guesses.lock()
     }
 
     /// Waits for a turn to hash a password.
@@ -387,7 +387,7 @@ impl Logins {
     /// What a JWT says, if it is genuine, for this keyspace and not out of date.
     fn verified(&self, token: &str, keys: &Jwt) -> Option<JwtClaims> {
         let now = wall_seconds();
-        let verified = || self.verified.lock().unwrap_or_else(PoisonError::into_inner);
+        let verified = || self.verified.lock();
         let known = verified().get(token).cloned();
         if let Some(claims) = known {
             return claims.is_valid_at(now).then_some(claims);
@@ -408,7 +408,7 @@ impl Logins {
     /// The user of a simple token, if it is valid. Each use gives it its whole time again, at this member.
     fn identify_simple(&self, token: &str, ttl: Duration, auth: &AuthState) -> Option<Identity> {
         let now = self.now();
-        let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut used = self.used.lock();
         if used.secret != *auth.secret() {
             *used = UsedTokens {
                 secret: auth.secret().clone(),
@@ -492,7 +492,7 @@ mod tests {
             (format!("$2b${}10${tail}", "0".repeat(1_000_000)), false),
             ("secret".to_owned(), false),
         ] {
-            let given = given_hash(&STANDARD.encode(&hash));
+            let given = given_hash(&BASE64.encode(hash.as_ref()));
             assert_eq!(given.is_ok_and(|given| given == hash), taken, "{hash}");
         }
         assert!(given_hash("no base64").is_err());

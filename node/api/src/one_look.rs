@@ -2,7 +2,7 @@
 //! requests that come together share one answer.
 
 use futures::future::{BoxFuture, FutureExt, WeakShared};
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 
 /// Looks at something for all requests of the same moment.
 pub struct OneLook<T>(Mutex<Option<WeakShared<BoxFuture<'static, T>>>>);
@@ -20,7 +20,7 @@ impl<T: Clone + Send + Sync + 'static> OneLook<T> {
         F: Future<Output = T> + Send + 'static,
     {
         let shared = {
-            let mut present = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut present = self.0.lock();
             let running = present.as_ref().and_then(WeakShared::upgrade);
             match running.filter(|running| running.peek().is_none()) {
                 Some(running) => running,

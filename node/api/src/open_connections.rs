@@ -1,9 +1,10 @@
 //! The open connections of a member's clients, so that it can ask some of them to leave.
 
 use crate::scheduling::ConnectionKeyspace;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 /// What a connection shares with its streams and with [`OpenConnections`].
@@ -57,7 +58,7 @@ impl Drop for ConnectionEntry {
 
 impl OpenConnections {
     fn table(&self) -> MutexGuard<'_, ConnectionTable> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn add(self: &Arc<Self>, connection: Arc<ConnectionControl>) -> ConnectionEntry {

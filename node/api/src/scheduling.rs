@@ -32,19 +32,6 @@ pub trait ConnectionScheduler: Send + Sync + 'static {
     fn bulk_turn(&self) -> Option<oneshot::Receiver<()>>;
 }
 
-/// Leaves the order to the runtime.
-pub(crate) struct RuntimeScheduler;
-
-impl ConnectionScheduler for RuntimeScheduler {
-    fn spawn(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
-        tokio::spawn(task).abort_handle()
-    }
-
-    fn bulk_turn(&self) -> Option<oneshot::Receiver<()>> {
-        None
-    }
-}
-
 /// How hyper starts the task of a request.
 pub(crate) struct RequestExecutor<C>(pub(crate) Arc<C>);
 

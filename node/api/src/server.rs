@@ -21,7 +21,7 @@ use crate::read_turns::YieldingSocket;
 use crate::request_body::RequestBody;
 use crate::request_room::RequestRoom;
 use crate::response_place::ResponsePlace;
-use crate::scheduling::{ConnectionKeyspace, ConnectionScheduler, RequestExecutor, RuntimeScheduler};
+use crate::scheduling::{ConnectionKeyspace, ConnectionScheduler, RequestExecutor};
 use crate::services::{
     AuthService, Closing, ClusterService, ElectionService, KvService, LeaseService, LockService, MaintenanceService,
     WatchService,
@@ -313,16 +313,6 @@ impl hyper::service::Service<Request<Incoming>> for ConnectionService {
     }
 }
 
-/// Serves connections, each by the service of its port, until the stream of connections ends or `until` completes. Then it
-/// ends the streams of watches and renewals, and waits for the requests under way. Connections and
-/// requests run as tasks of the current runtime.
-pub async fn serve<S>(connections: impl Stream<Item = (S, PortService)>, until: impl Future<Output = ()>)
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
-    serve_scheduled(connections, until, |_| RuntimeScheduler).await;
-}
-
 fn protocols<E>(executor: E, max_concurrent_streams: u32) -> auto::Builder<E> {
     let mut http = auto::Builder::new(executor);
     // HTTP/1 is for the probes and the JSON gateway; gRPC is HTTP/2.
@@ -341,8 +331,10 @@ fn protocols<E>(executor: E, max_concurrent_streams: u32) -> auto::Builder<E> {
     http
 }
 
-/// As [`serve`], with a scheduler for each connection.
-pub async fn serve_scheduled<S, C>(
+/// Serves connections, each by the service of its port, until the stream of connections ends or `until` completes. Then it
+/// ends the streams of watches and renewals, and waits for the requests under way. Connections and
+/// requests run where `scheduler_of` says.
+pub async fn serve<S, C>(
     connections: impl Stream<Item = (S, PortService)>,
     until: impl Future<Output = ()>,
     scheduler_of: impl Fn(ConnectionKeyspace) -> C,

@@ -1,9 +1,10 @@
 //! Places for the responses that no keyspace counts: refusals, and responses to probes. Each holds up to 3 KiB until it is written.
 
 use crate::response_place::ResponsePlace;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use tokio::task::AbortHandle;
 
 /// What the memory of a connection has room for.
@@ -70,7 +71,7 @@ impl SharedPlaces {
     }
 
     fn loans(&self) -> MutexGuard<'_, PlaceLoans> {
-        self.loans.lock().unwrap_or_else(PoisonError::into_inner)
+        self.loans.lock()
     }
 
     /// If none is left, the connection that has most is closed. `None`: this one is closed.

@@ -10,8 +10,9 @@ use crate::unsent::guarded;
 use axum::body::Body;
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
+use parking_lot::{Mutex, MutexGuard};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
@@ -37,7 +38,7 @@ struct StreamBacklog {
 
 impl StreamBacklog {
     fn state(&self) -> MutexGuard<'_, BacklogState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn add(&self, data: &[u8], memory: &Arc<dyn ResponseMemory>) -> Result<(), Status> {

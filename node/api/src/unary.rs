@@ -12,6 +12,7 @@ use crate::pb::mvccpb::KeyValue;
 use crate::request_room::{ARRIVAL_TIMEOUT, RequestRoom, SMALL_MESSAGE_BYTES, decoded_bytes};
 use crate::unsent::EncodedHold;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use data_encoding::HEXLOWER_PERMISSIVE;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header};
 use http_body::{Body, Frame, SizeHint};
 use prost::Message;
@@ -137,7 +138,7 @@ fn plain(encoded: &[u8]) -> Vec<u8> {
     let mut rest = encoded;
     while let [first, after @ ..] = rest {
         let escaped = match rest {
-            [b'%', high, low, ..] => hex(*high).zip(hex(*low)).map(|(high, low)| (high << 4) | low),
+            [b'%', high, low, ..] => HEXLOWER_PERMISSIVE.decode(&[*high, *low]).ok().map(|byte| byte[0]),
             _ => None,
         };
         match escaped {
@@ -152,11 +153,6 @@ fn plain(encoded: &[u8]) -> Vec<u8> {
         }
     }
     text
-}
-
-fn hex(digit: u8) -> Option<u8> {
-    let value = char::from(digit).to_digit(16)?;
-    u8::try_from(value).ok()
 }
 
 /// Reads the message of a request. Says its bytes too. The caller keeps the `room` while it has the message.
@@ -504,7 +500,7 @@ mod tests {
     #[tokio::test]
     async fn a_message_comes_with_what_is_known_of_its_client() {
         let certificate = ClientCertificate::default();
-        certificate.verified(Some("root"));
+        certificate.verified(Some("root"), None);
         let mut request = Request::new(axum::body::Body::from(&[0_u8; PREFIX_BYTES][..]));
         let common_name = certificate.common_name().unwrap().clone();
         request.extensions_mut().insert(common_name.clone());

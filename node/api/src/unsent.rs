@@ -10,10 +10,11 @@ use crate::scheduling::ConnectionScheduler;
 use crate::spare_places::{ConnectionCloser, SparePlaces};
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tonic::{Request, Status};
 
@@ -110,7 +111,7 @@ impl UnsentPieces {
     }
 
     fn numbers(&self) -> MutexGuard<'_, PieceNumbers> {
-        self.numbers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.numbers.lock()
     }
 
     pub(crate) fn add(self: &Arc<Self>, piece: Bytes, memory: &Arc<dyn ResponseMemory>) -> Bytes {
@@ -157,7 +158,7 @@ struct CopiesRoom {
 
 impl CopiesRoom {
     fn holds(&self) -> MutexGuard<'_, (Vec<MemoryHold>, usize)> {
-        self.holds.lock().unwrap_or_else(PoisonError::into_inner)
+        self.holds.lock()
     }
 }
 

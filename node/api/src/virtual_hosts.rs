@@ -20,11 +20,12 @@ use crate::server::{ClientServer, is_probe};
 use http::Request;
 use http::uri::Authority;
 use hyper::body::Incoming;
+use parking_lot::{Mutex, RwLock};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
@@ -74,13 +75,13 @@ enum Purpose {
 
 impl ConfirmedName {
     fn version_of(&self, name: &str) -> Option<u64> {
-        let confirmed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let confirmed = self.0.lock();
         let confirmed = confirmed.as_ref()?;
         (confirmed.name == name).then_some(confirmed.version)
     }
 
     fn set(&self, confirmation: Confirmation) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(confirmation);
+        *self.0.lock() = Some(confirmation);
     }
 }
 
@@ -165,7 +166,7 @@ impl VirtualHosts {
 
     /// Adds a keyspace under its name, in lower case.
     pub fn put(&self, name: &str, server: ClientServer) {
-        let mut named = self.0.named.write().unwrap_or_else(PoisonError::into_inner);
+        let mut named = self.0.named.write();
         named.insert(name.to_owned(), server);
         self.0.added.send_replace(());
     }
@@ -173,18 +174,18 @@ impl VirtualHosts {
     /// The names in the directory.
     #[must_use]
     pub fn names(&self) -> BTreeSet<String> {
-        let named = self.0.named.read().unwrap_or_else(PoisonError::into_inner);
+        let named = self.0.named.read();
         named.keys().cloned().collect()
     }
 
     /// Removes a name's server.
     pub fn remove(&self, name: &str) {
-        let mut named = self.0.named.write().unwrap_or_else(PoisonError::into_inner);
+        let mut named = self.0.named.write();
         named.remove(name);
     }
 
     fn listed(&self, name: &str) -> Option<ClientServer> {
-        let named = self.0.named.read().unwrap_or_else(PoisonError::into_inner);
+        let named = self.0.named.read();
         named.get(name).cloned()
     }
 

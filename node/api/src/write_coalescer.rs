@@ -12,9 +12,10 @@
 //! those that its request waits for.
 
 use hyper::rt::{Read, ReadBufCursor, Write};
+use parking_lot::{Mutex, MutexGuard};
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
@@ -47,7 +48,7 @@ struct Delayed {
 
 impl DelayedPongs {
     fn lock(&self) -> MutexGuard<'_, Delayed> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Whether the answers that a connection has delayed since the round `since` are delayed further. If so, its task

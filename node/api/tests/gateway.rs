@@ -246,7 +246,7 @@ async fn pages_whose_origin_is_listed_may_ask_and_read_the_answer() {
         };
         let server = start_as(settings, Local::new(), Arc::new(())).await;
         if has_certificate {
-            server.certificate.verified(None);
+            server.certificate.verified(None, None);
         }
         let case = format!("{cors} {origin} {has_certificate}");
         let head = format!("POST /v3/kv/range HTTP/1.1\r\nOrigin: {origin}");

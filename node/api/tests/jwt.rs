@@ -9,8 +9,7 @@ use althing_api::jwt::{Jwt, JwtClaims, JwtError, SIGN_METHODS};
 use althing_api::keyspace::AuthCommand;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::{LoginSettings, ServerSettings, Tokens};
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use data_encoding::BASE64URL_NOPAD;
 use keys::{ED25519, OTHER, P256, P384, RSA, SECRET};
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,9 +44,11 @@ fn claims() -> JwtClaims {
 fn foreign_token(method: &str, key: &[u8]) -> String {
     let header = format!(r#"{{"alg":"{method}","typ":"JWT"}}"#);
     let claims = format!(r#"{{"exp":{END},"revision":8,"username":"app"}}"#);
-    let signed = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part)).join(".");
+    let signed = [header, claims]
+        .map(|part| BASE64URL_NOPAD.encode(part.as_ref()))
+        .join(".");
     let signature = keys::sign(method, key, &signed);
-    format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
+    format!("{signed}.{}", BASE64URL_NOPAD.encode(signature.as_ref()))
 }
 
 fn rs256() -> Jwt {

@@ -104,7 +104,7 @@ async fn a_certificate_names_the_user_of_requests_without_a_token() {
     let Guarded { server, root, .. } = guarded().await;
     let mut kv = KvClient::new(server.channel.clone());
     assert_eq!(kv.put(put("a")).await.unwrap_err().message(), NO_USER);
-    server.certificate.verified(Some("app@orders"));
+    server.certificate.verified(Some("app@orders"), None);
     kv.put(put("a")).await.unwrap();
     assert_eq!(kv.put(put("x")).await.unwrap_err().message(), DENIED);
     kv.put(with(&root, put("x"))).await.unwrap();
@@ -120,7 +120,7 @@ async fn a_certificate_names_the_user_of_requests_without_a_token() {
 async fn a_certificate_for_another_keyspace_names_no_user() {
     for (common_name, refusal) in [("root", NO_USER), ("root@events", DENIED)] {
         let Guarded { server, .. } = guarded().await;
-        server.certificate.verified(Some(common_name));
+        server.certificate.verified(Some(common_name), None);
         let mut kv = KvClient::new(server.channel.clone());
         assert_eq!(kv.put(put("a")).await.unwrap_err().message(), refusal, "{common_name}");
     }

@@ -1,7 +1,8 @@
 //! Tests of the health service, and of what probes and scrapers ask over plain HTTP.
 
 use crate::support::{Running, lock, start};
-use althing_api::keyspace::Alarm;
+
+use althing_api::keyspace::{Alarm, Keyspace};
 use expect_test::expect;
 use std::sync::atomic::Ordering;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -24,14 +25,14 @@ async fn the_health_service_follows_the_switch() {
             .status()
     };
     assert_eq!(check("").await, ServingStatus::NotServing);
-    server.health.refresh(&*server.keyspace).await;
+    server.health.set(server.keyspace.serving()).await;
     assert_eq!(check("").await, ServingStatus::Serving);
     assert_eq!(check("etcdserverpb.KV").await, ServingStatus::Serving);
     server.keyspace.led.store(false, Ordering::SeqCst);
-    server.health.refresh(&*server.keyspace).await;
+    server.health.set(server.keyspace.serving()).await;
     assert_eq!(check("").await, ServingStatus::NotServing);
     server.keyspace.led.store(true, Ordering::SeqCst);
-    server.health.refresh(&*server.keyspace).await;
+    server.health.set(server.keyspace.serving()).await;
     server.health.shut_down().await;
     assert_eq!(check("").await, ServingStatus::NotServing);
 }

@@ -23,8 +23,9 @@ use althing_api::pb::etcdserverpb::{
 use expect_test::expect;
 use futures::channel::mpsc::{UnboundedSender, unbounded};
 use futures::{FutureExt, StreamExt};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tonic::codec::CompressionEncoding;
 use tonic::{Code, Request, Status};

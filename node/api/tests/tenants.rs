@@ -48,7 +48,7 @@ async fn a_certificate_for_another_keyspace_opens_no_call_with_and_without_users
     let Guarded { server, root, .. } = guarded().await;
     // The second client has also logged in as root.
     for (server, token) in [(start().await, None), (server, Some(root))] {
-        server.certificate.verified(Some("root@events"));
+        server.certificate.verified(Some("root@events"), None);
         let before = server.keyspace.bytes.load(Ordering::SeqCst);
         for path in methods().into_iter().chain(MORE_METHODS.map(str::to_owned)) {
             let refusal = call(&server, &path, token.as_deref()).await.unwrap_err();
@@ -76,7 +76,7 @@ async fn a_refused_request_in_json_is_read_to_its_end_and_counts_for_its_method(
     const SOON: Duration = Duration::from_secs(60);
     let seen = Arc::new(Seen::default());
     let server = start_with(Local::new(), Arc::<Seen>::clone(&seen)).await;
-    server.certificate.verified(Some("root@events"));
+    server.certificate.verified(Some("root@events"), None);
     let mut socket = TcpStream::connect(server.address).await.unwrap();
     let half = b"POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n{";
     socket.write_all(half).await.unwrap();
@@ -99,7 +99,7 @@ async fn a_certificate_for_this_keyspace_or_for_none_opens_it() {
         ("ann@example.com", "200"),
     ] {
         let server = start().await;
-        server.certificate.verified(Some(common_name));
+        server.certificate.verified(Some(common_name), None);
         KvClient::new(server.channel.clone()).put(put("a")).await.unwrap();
         call(&server, "/etcdserverpb.Maintenance/Status", None).await.unwrap();
         assert_eq!(ask(&server, "POST", "/v3/maintenance/status").await.0, "200");

@@ -84,7 +84,7 @@ async fn ports(orders: Local) -> Ports {
     let (shared, first) = port(by_name).await;
     let (own, second) = port(to_orders).await;
     let (end, ended) = oneshot::channel::<()>();
-    let serving = tokio::spawn(althing_api::serve(futures::stream::select(first, second), async {
+    let serving = tokio::spawn(crate::support::serve(futures::stream::select(first, second), async {
         // A dropped sender means the same.
         let _ = ended.await;
     }));
@@ -131,10 +131,10 @@ async fn a_certificate_for_a_keyspace_opens_it_by_name_and_never_the_default_one
     let virtual_hosts = VirtualHosts::new(keyspace(Arc::new(default)).await);
     virtual_hosts.put("orders", keyspace(Arc::new(Local::new())).await);
     let certificate = ClientCertificate::default();
-    certificate.verified(Some("root@orders"));
+    certificate.verified(Some("root@orders"), None);
     let (by_name, _keeper) = PortService::by_name(virtual_hosts.clone());
     let (address, arrivals) = port(by_name.with_certificate(Some(certificate))).await;
-    let serving = tokio::spawn(althing_api::serve(arrivals, std::future::pending()));
+    let serving = tokio::spawn(crate::support::serve(arrivals, std::future::pending()));
     let refusal = async |authority: &str| {
         let mut kv = client(address, authority).await;
         let refused = kv.range(RangeRequest::default()).await.expect_err("it names no key");
@@ -159,7 +159,7 @@ async fn a_client_that_names_its_keyspace_never_gets_the_default_one() {
     virtual_hosts.put("orders", orders);
     let (by_name, _keeper) = PortService::by_name(virtual_hosts.clone());
     let (address, arrivals) = port(by_name).await;
-    let serving = tokio::spawn(althing_api::serve(arrivals, std::future::pending()));
+    let serving = tokio::spawn(crate::support::serve(arrivals, std::future::pending()));
     let read = async |authority: &str, meant: &'static str| {
         let mut request = tonic::Request::new(RangeRequest {
             key: "whose".into(),

@@ -1,29 +1,15 @@
 //! Bytes as text.
 
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 
 pub(crate) fn encode(bytes: &[u8]) -> String {
-    let digit = |value: u8| char::from_digit(u32::from(value), 16);
-    let digits = bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]);
-    digits.flatten().collect()
+    HEXLOWER.encode(bytes)
 }
 
 /// `None` if the text is anything else than what [`encode`] writes.
 pub(crate) fn decode(text: &str) -> Option<Bytes> {
-    let digit = |byte: u8| match byte {
-        b'0'..=b'9' => Some(byte - b'0'),
-        b'a'..=b'f' => Some(byte - b'a' + 10),
-        _ => None,
-    };
-    let (pairs, rest) = text.as_bytes().as_chunks::<2>();
-    if !rest.is_empty() {
-        return None;
-    }
-    let bytes: Option<Vec<u8>> = pairs
-        .iter()
-        .map(|[high, low]| Some((digit(*high)? << 4) | digit(*low)?))
-        .collect();
-    bytes.map(Bytes::from)
+    HEXLOWER.decode(text.as_bytes()).ok().map(Bytes::from)
 }
 
 /// Bytes in rows.

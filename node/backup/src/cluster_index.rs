@@ -54,9 +54,9 @@ async fn times(storage: &Storage) -> Result<BTreeSet<u64>, BackupError> {
 }
 
 impl ClusterIndex {
-    /// The index after `before`. Of the `present` keyspaces it has those that are saved now, or were before. Pure.
-    #[must_use]
-    pub fn next(
+    /// An index without UIDs, as buckets have them from 0.1.0.
+    #[cfg(test)]
+    pub(crate) fn next(
         before: Option<&Self>,
         cluster: &str,
         mut present: BTreeMap<String, IndexedKeyspace>,
@@ -79,7 +79,8 @@ impl ClusterIndex {
         }
     }
 
-    /// As [`Self::next`], by UIDs: a tenant stays through a rollback, and its name's next tenant inherits nothing. Pure.
+    /// The index after `before`. Of the `present` keyspaces it has those that are saved now, or were before. It goes by UIDs: a
+    /// tenant stays through a rollback, and its name's next tenant inherits nothing. Pure.
     #[must_use]
     pub fn of_tenants(
         before: Option<&Self>,

@@ -128,7 +128,6 @@ impl Histories {
 
 /// What a restore of all keyspaces takes.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct ClusterHistory {
     /// Id of the cluster whose backups count.
     pub cluster: String,

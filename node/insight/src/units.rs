@@ -1,6 +1,7 @@
 //! Numbers for people.
 
 use crate::series::Unit;
+use bytesize::ByteSize;
 
 /// A value with four digits: the rest is noise.
 pub(crate) fn rounded(value: f64) -> f64 {
@@ -28,14 +29,9 @@ fn digits(value: f64) -> String {
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-fn bytes(mut value: f64) -> String {
-    for unit in ["B", "KiB", "MiB", "GiB"] {
-        if value.abs() < 999.5 {
-            return format!("{} {unit}", digits(value));
-        }
-        value /= 1024.0;
-    }
-    format!("{} TiB", digits(value))
+fn bytes(value: f64) -> String {
+    let sign = if value < 0.0 { "-" } else { "" };
+    format!("{sign}{}", ByteSize(value.abs().round() as u64))
 }
 
 impl Unit {

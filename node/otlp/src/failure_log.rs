@@ -1,7 +1,7 @@
 //! Logs why exports fail. A collector that is away fails each of them.
 
 use crate::settings::CollectorSettings;
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -29,7 +29,7 @@ impl FailureLog {
     }
 
     pub(crate) fn note(&self, signal: &str, cause: &str) {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         if last.is_none_or(|last| last.elapsed() >= LOG_INTERVAL) {
             *last = Some(Instant::now());
             tracing::warn!(

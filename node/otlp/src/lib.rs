@@ -25,7 +25,6 @@ use opentelemetry_sdk::resource::{EnvResourceDetector, ResourceDetector};
 use settings::OtelVariables;
 
 /// The exporters of a process. Each is `None` without a collector, or with unusable settings.
-#[non_exhaustive]
 pub struct Exporters {
     /// Of traces.
     pub traces: Option<TraceExporter>,

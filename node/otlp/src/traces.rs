@@ -14,8 +14,9 @@ use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{Sampler, SdkTracer, SdkTracerProvider, SpanData, SpanExporter};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// Exports every span of its tracer. [`Self::sample`] decides before a trace's first span is made.
@@ -137,7 +138,7 @@ impl HttpClient for CauseRecorder {
                 Err(other) => with_causes(&*other),
             })
             .and_then(|response| connection::refuse_web_page(response.status(), response.headers()).map(|()| response));
-        *self.1.lock().unwrap_or_else(PoisonError::into_inner) = response.as_ref().err().cloned();
+        *self.1.lock() = response.as_ref().err().cloned();
         Ok(response?)
     }
 }
@@ -183,7 +184,7 @@ impl LoggingExporter {
 impl SpanExporter for LoggingExporter {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         if let Err(error) = self.exporter.export(batch).await {
-            let cause = self.cause.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let cause = self.cause.lock().take();
             self.failures
                 .note("traces", &cause.unwrap_or_else(|| error.to_string()));
         }

@@ -24,10 +24,11 @@ use althing_store::ops::{
     Command, Decision, Op, OpError, OpResult, Range, RangeResult, Revision, RevisionSource, ShardCommand, Txn, TxnId,
 };
 use futures::channel::oneshot;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Longest time that one shard may take with one command before its outcome counts as unknown.
@@ -132,7 +133,7 @@ impl<P: Platform> CrossShard<P> {
     }
 
     fn alive(&self) -> MutexGuard<'_, BTreeSet<TxnId>> {
-        self.alive.lock().unwrap_or_else(PoisonError::into_inner)
+        self.alive.lock()
     }
 
     /// Whether a transaction is driven by this process.
@@ -619,7 +620,7 @@ impl<P: Platform> CrossShard<P> {
     }
 
     fn recovering(&self) -> MutexGuard<'_, BTreeSet<(TxnId, GroupId)>> {
-        self.recovering.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recovering.lock()
     }
 
     async fn propose_by(&self, shard_map: &ShardMap, propose: Propose) -> Answer {

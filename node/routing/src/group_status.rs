@@ -3,9 +3,9 @@
 
 use althing_raft::ids::{GroupId, LogPosition, MemberId};
 use althing_raft::io::{Role, SoftState};
+use parking_lot::{RwLock, RwLockReadGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
 /// How many groups a member has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -66,7 +66,7 @@ impl GroupStatus {
     }
 
     fn known(&self) -> RwLockReadGuard<'_, Known> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner)
+        self.known.read()
     }
 
     /// Whether a member belongs to any group that has a replica here.
@@ -112,13 +112,6 @@ impl GroupStatus {
         known.leaderless.is_empty() || groups.into_iter().all(|group| known.is_led(group))
     }
 
-    /// The same for at least one of them.
-    #[must_use]
-    pub fn any_led(&self, groups: impl IntoIterator<Item = GroupId>) -> bool {
-        let known = self.known();
-        known.leaderless.is_empty() || groups.into_iter().any(|group| known.is_led(group))
-    }
-
     /// Whether this member has a vote in a group, and so everything that it takes to answer for it.
     #[must_use]
     pub fn is_voter(&self, group: GroupId) -> bool {
@@ -135,7 +128,7 @@ impl GroupStatus {
 
     /// Sets it; says what it was.
     pub fn set_soft(&self, group: GroupId, soft: SoftState) -> Option<SoftState> {
-        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.write();
         if soft.leader.is_some() {
             known.leaderless.remove(&group);
         } else {
@@ -172,7 +165,7 @@ impl GroupStatus {
 
     /// The event loop has let a group go: from now on requests for it go to other members.
     pub fn forget_soft(&self, group: GroupId) {
-        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.write();
         known.leaderless.remove(&group);
         known.led.remove(&group);
         known.soft.remove(&group);
@@ -181,22 +174,19 @@ impl GroupStatus {
 
     /// The state of a group that left is gone.
     pub fn forget_durable(&self, group: GroupId) {
-        self.durable
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(&group);
+        self.durable.write().remove(&group);
     }
 
     /// Up to where a group's state is durable.
     #[must_use]
     pub fn durable(&self, group: GroupId) -> LogPosition {
-        let durable = self.durable.read().unwrap_or_else(PoisonError::into_inner);
+        let durable = self.durable.read();
         durable.get(&group).copied().unwrap_or_default()
     }
 
     /// Records up to which position a group's state is durable.
     pub fn set_durable(&self, group: GroupId, position: LogPosition) {
-        let mut durable = self.durable.write().unwrap_or_else(PoisonError::into_inner);
+        let mut durable = self.durable.write();
         let known = durable.entry(group).or_default();
         if position.index > known.index {
             *known = position;
@@ -240,9 +230,9 @@ mod tests {
         }
         assert!(status.all_led([one, two, elsewhere]));
         set(two, None);
-        assert!(status.all_led([one, elsewhere]) && !status.all_led([one, two]) && status.any_led([one, two]));
+        assert!(status.all_led([one, elsewhere]) && !status.all_led([one, two]));
         set(GroupId::META, None);
-        assert!(status.all_led([one]) && !status.any_led([two, elsewhere]));
+        assert!(status.all_led([one]));
         assert_eq!(status.count().leaderless, 2);
         set(GroupId::META, leader);
         status.forget_soft(two);

@@ -380,12 +380,11 @@ impl<P: Platform> KeyspaceRouter<P> {
                 WriteCost::Small => admitted.await?,
                 WriteCost::Large => Box::pin(admitted_within(&self.platform, patience(), admitted)).await?,
             };
-            let (mut answer, timeline) = self.local.execute(route.group, bytes).await?;
+            let mut answer = self.local.execute(route.group, bytes).await?;
             permit.end();
             if let Some(memory) = memory {
                 self.local.count_response(route.group, memory, &mut answer)?;
             }
-            self.platform.trace(&timeline);
             return Ok(answer);
         }
         let _counted = self.forwarder.count_request();

@@ -40,8 +40,9 @@ use althing_store::ops::{Command, ShardCommand};
 use althing_store::partition::{RevisionSource, ShardRange};
 use althing_wal::GroupWrite;
 use futures::channel::oneshot;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How often to look for groups whose terms and votes can be forgotten: rarer than the state of the map is made durable.
@@ -111,7 +112,7 @@ impl ReplicaRegister {
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 
     /// A replica starts. `incarnation` is a random number.

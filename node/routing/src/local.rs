@@ -216,7 +216,7 @@ impl<P: Platform> LocalReplicas<P> {
     ///
     /// # Errors
     /// If the event loop refuses; what the state machine refuses is in the result.
-    pub async fn execute(&self, group: GroupId, command: Bytes) -> Result<(CommandResult, P::Timeline), KeyspaceError> {
+    pub async fn execute(&self, group: GroupId, command: Bytes) -> Result<CommandResult, KeyspaceError> {
         let locks = self.platform.locks();
         if !needs_stamp(&command)
             && locks.any_waits(group)
@@ -249,7 +249,7 @@ impl<P: Platform> LocalReplicas<P> {
             KeyspaceError::Stopped
         })?;
         let Some(mut standing) = platform.locks().join(group, &store, &decoded) else {
-            return Ok(self.propose(group, command).await?.0);
+            return self.propose(group, command).await;
         };
         platform.note(PlatformEvent::Queued);
         loop {
@@ -261,7 +261,7 @@ impl<P: Platform> LocalReplicas<P> {
                 // Behind writes that are under way.
                 WaitOutcome::Over(None) => return Err(KeyspaceError::TooManyRequests),
             }
-            let (answer, _) = self.propose(group, command.clone()).await?;
+            let answer = self.propose(group, command.clone()).await?;
             match answer.result {
                 Err(OpError::Locked { txn, coordinator }) => standing.refused((txn, coordinator)),
                 Ok(_) | Err(_) => return Ok(answer),
@@ -269,7 +269,7 @@ impl<P: Platform> LocalReplicas<P> {
         }
     }
 
-    async fn propose(&self, group: GroupId, command: Bytes) -> Result<(CommandResult, P::Timeline), KeyspaceError> {
+    async fn propose(&self, group: GroupId, command: Bytes) -> Result<CommandResult, KeyspaceError> {
         // Every command passes here, also those of other members and the parts of cross-shard transactions.
         if command.len() > self.platform.command_bytes_max() {
             return Err(KeyspaceError::TooLarge);

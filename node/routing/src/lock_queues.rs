@@ -8,8 +8,9 @@ use althing_shard::txn::{Holder, LockAges, LockQueue, QueuePosition};
 use althing_store::ops::{Command, OpError, ShardCommand, TxnId};
 use althing_store::{Mvcc, Need, StateStore};
 use futures::channel::oneshot;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The queues of all shards that have a replica here.
@@ -44,7 +45,7 @@ pub(crate) struct QueueGuard<S: StateStore> {
 }
 
 fn lock(waiting: &Mutex<Waiting>) -> MutexGuard<'_, Waiting> {
-    waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    waiting.lock()
 }
 
 impl Waiting {
@@ -65,20 +66,20 @@ impl Waiting {
 
 impl LockQueues {
     fn known(&self, group: GroupId) -> Option<Arc<Mutex<Waiting>>> {
-        let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.read();
         all.get(&group).cloned()
     }
 
     fn of(&self, group: GroupId) -> Arc<Mutex<Waiting>> {
         self.known(group).unwrap_or_else(|| {
-            let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
+            let mut all = self.0.write();
             Arc::clone(all.entry(group).or_default())
         })
     }
 
     /// The group has left this member.
     pub fn forget(&self, group: GroupId) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
+        self.0.write().remove(&group);
     }
 
     /// The shard's locks may have changed.

@@ -19,8 +19,9 @@ use althing_store::KeyspaceError;
 use althing_store::ops::Revision;
 use futures::channel::oneshot;
 use futures::future::try_join;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Reads that wait for one sequencer: as many requests as a member lets in.
@@ -63,7 +64,7 @@ impl<P: Platform> NewestRevisions<P> {
     }
 
     fn queues(&self) -> MutexGuard<'_, BTreeMap<Question, Queue>> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queues.lock()
     }
 
     /// A revision at or above every one that a client had been told of when this was called.

@@ -187,8 +187,6 @@ pub type HashAnswer = Result<HistoryHash, OpError>;
 pub trait Replicas: Sized {
     /// Where state machines keep their rows.
     type Engine: StateStore;
-    /// When a command reached which stage, for traces.
-    type Timeline;
 
     /// This member.
     fn me(&self) -> MemberId;
@@ -266,14 +264,7 @@ pub trait Replicas: Sized {
     fn tenants(&self) -> &Tenants;
 
     /// Replicates a command and applies it here.
-    fn propose(
-        &self,
-        group: GroupId,
-        command: Bytes,
-    ) -> impl Future<Output = Result<(CommandResult, Self::Timeline), ReplicaError>>;
-
-    /// Adds a command's stages to the trace of the request that runs now.
-    fn trace(&self, timeline: &Self::Timeline);
+    fn propose(&self, group: GroupId, command: Bytes) -> impl Future<Output = Result<CommandResult, ReplicaError>>;
 
     /// Waits until the state machine has everything of these keys that was committed when this was called.
     fn catch_up(&self, group: GroupId, footprint: Footprint) -> impl Future<Output = Result<(), ReplicaError>>;

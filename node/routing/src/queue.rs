@@ -1,10 +1,11 @@
 //! A queue for one task, a lock for one after another, and work with a time limit.
 
 use futures::future::{Either, select};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 /// Items for the one task that waits for them.
@@ -28,7 +29,7 @@ impl<T> Default for Queue<T> {
 
 impl<T> Queue<T> {
     fn state(&self) -> MutexGuard<'_, State<T>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn wake(mut state: MutexGuard<'_, State<T>>) {
@@ -149,7 +150,7 @@ pub(crate) struct Place<'a> {
 
 impl FairLock {
     fn line(&self) -> MutexGuard<'_, Line> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Waits for the lock, which is held until the result is dropped.

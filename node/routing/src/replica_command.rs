@@ -199,7 +199,7 @@ pub struct ViewDto {
     /// Whether its volume or its memory has no room for what it can do without.
     #[serde(default)]
     pub is_crowded: bool,
-    /// Whether its release can be a non-voter of a large cluster.
+    /// Always true. Otherwise a leader of 0.1.1 gives every member of a large cluster a vote.
     #[serde(default)]
     pub serves_without_vote: bool,
     /// What its release understands.
@@ -212,26 +212,9 @@ pub struct ViewDto {
     pub groups: BTreeMap<u64, u64>,
     /// Those that the caller does not know as they are.
     pub changed: Vec<GroupDto>,
-}
-
-/// [`ReplicaReport::View`] with one more field, which earlier releases ignore.
-#[derive(Serialize)]
-pub(crate) enum ReportWithCapacity<'a> {
-    View {
-        #[serde(flatten)]
-        view: &'a ViewDto,
-        capacity: Option<MemberCapacity>,
-    },
-}
-
-/// That field of a report.
-pub(crate) fn capacity_in(report: &[u8]) -> Option<MemberCapacity> {
-    #[derive(Deserialize)]
-    enum Report {
-        View { capacity: Option<MemberCapacity> },
-    }
-    let Report::View { capacity } = serde_json::from_slice(report).ok()?;
-    capacity
+    /// Its room, and what fills it.
+    #[serde(default)]
+    pub capacity: Option<MemberCapacity>,
 }
 
 /// A position in a log: term and index.
@@ -587,24 +570,10 @@ pub async fn send_command(
     command: &ReplicaCommand,
     timeout: Duration,
 ) -> Result<ReplicaReport, String> {
-    parse_report(&call(rpc, member, command, timeout).await?)
-}
-
-pub(crate) fn parse_report(json: &[u8]) -> Result<ReplicaReport, String> {
-    serde_json::from_slice(json).map_err(|error| error.to_string())
-}
-
-/// As [`send_command`], with the report in JSON.
-pub(crate) async fn call(
-    rpc: &impl Rpc,
-    member: MemberId,
-    command: &ReplicaCommand,
-    timeout: Duration,
-) -> Result<Bytes, String> {
     let json = serde_json::to_vec(command).map_err(|error| error.to_string())?;
     let answer = rpc.call(member, ShardRequest::Control(json.into()), timeout).await;
     match answer.map_err(|error| error.to_string())? {
-        ShardResponse::Control(json) => Ok(json),
+        ShardResponse::Control(json) => serde_json::from_slice(&json).map_err(|error| error.to_string()),
         ShardResponse::Failure(failure) => Err(failure.to_string()),
         ShardResponse::Answer(_)
         | ShardResponse::Stamp(_)
@@ -613,29 +582,5 @@ pub(crate) async fn call(
         | ShardResponse::Watch(_)
         | ShardResponse::Batch(_)
         | ShardResponse::Hash(_) => Err("an answer to something else".to_owned()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_report_with_a_capacity_is_one_that_earlier_releases_read() {
-        let view = ViewDto {
-            groups: BTreeMap::from([(1, 2)]),
-            ..ViewDto::default()
-        };
-        let capacity = Some(MemberCapacity::new(7, 8, [(GroupId(1), 1 << 20)]));
-        let report = ReportWithCapacity::View {
-            view: &view,
-            capacity: capacity.clone(),
-        };
-        let (json, earlier) = (
-            serde_json::to_vec(&report).unwrap(),
-            ReplicaReport::View(Box::new(view)),
-        );
-        assert_eq!(capacity_in(&serde_json::to_vec(&earlier).unwrap()), None);
-        assert_eq!((parse_report(&json), capacity_in(&json)), (Ok(earlier), capacity));
     }
 }

@@ -7,7 +7,7 @@ use crate::keyspace::quota::SizesQuery;
 use crate::lifecycle::{self, LifecycleError};
 use crate::platform::{Env, GroupRequest, Platform};
 use crate::queue::within;
-use crate::replica_command::{ReplicaCommand, ReplicaReport, ReportWithCapacity, StepDto, source, spec_of};
+use crate::replica_command::{ReplicaCommand, ReplicaReport, StepDto, source, spec_of};
 use crate::replica_query::ReplicaQuery;
 use crate::report::Reporter;
 use crate::request_layer::RequestLayer;
@@ -17,8 +17,9 @@ use althing_shard::Event;
 use althing_shard::load::RequestReservoir;
 use althing_store::ops::{Revision, TxnId};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a command for a busy replica waits before it is refused. If it were refused at once, the scheduler would
@@ -57,7 +58,7 @@ impl BusyReplicas {
 
     fn try_keep(&self, group: GroupId) -> Option<Busy<'_>> {
         let groups = &self.0;
-        if !groups.lock().unwrap_or_else(PoisonError::into_inner).insert(group) {
+        if !groups.lock().insert(group) {
             return None;
         }
         Some(Busy { groups, group })
@@ -66,7 +67,7 @@ impl BusyReplicas {
 
 impl Drop for Busy<'_> {
     fn drop(&mut self) {
-        let mut groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut groups = self.groups.lock();
         groups.remove(&self.group);
     }
 }
@@ -114,15 +115,7 @@ impl<P: Platform> ReplicaService<P> {
                 ReplicaReport::No(format!("not understood: {error}"))
             }
         };
-        let json = match &report {
-            ReplicaReport::View(view) => {
-                let capacity = platform.capacity();
-                serde_json::to_vec(&ReportWithCapacity::View { view, capacity })
-            }
-            ReplicaReport::Done | ReplicaReport::No(_) => serde_json::to_vec(&report),
-        };
-        json.expect("invariant: numbers, strings and lists always serialise")
-            .into()
+        encoding::json(&report)
     }
 
     async fn carry_out(&self, command: ReplicaCommand) -> Result<ReplicaReport, String> {
@@ -134,9 +127,10 @@ impl<P: Platform> ReplicaService<P> {
                 let mut view = view.ok_or_else(|| "this member takes too long to look at its groups".to_owned())?;
                 view.load = self.requests.as_ref().map(|requests| {
                     let map = self.layer.shard_maps.current();
-                    let mut requests = requests.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut requests = requests.lock();
                     requests.take(&map.state, platform.now())
                 });
+                view.capacity = platform.capacity();
                 return Ok(ReplicaReport::View(Box::new(view)));
             }
             ReplicaCommand::Open { group } => {

@@ -91,11 +91,7 @@ impl<P: Platform> RequestLayer<P> {
             Arc::clone(&watches),
         );
         Arc::new(Self {
-            forwarder: Arc::new(RequestForwarder::new(
-                platform.clone(),
-                Arc::clone(&shard_maps),
-                Arc::clone(&shard_client),
-            )),
+            forwarder: Arc::new(RequestForwarder::new(platform.clone(), Arc::clone(&shard_client))),
             allocations: Arc::new(SharedAllocations::new(platform.clone(), Arc::clone(&shard_client))),
             admission: Arc::new(WriteAdmission::new(platform.clone())),
             lessors: Arc::new(lessors),
@@ -214,7 +210,7 @@ impl<P: Platform> RequestLayer<P> {
             let left = end.since(self.platform.now());
             Box::pin(self.local.execute_in_turn(group, command, left)).await
         } else {
-            self.local.execute(group, command).await.map(|(answer, _)| answer)
+            self.local.execute(group, command).await
         };
         if let Some(permit) = permit.filter(|_| !matches!(answer, Err(KeyspaceError::Timeout))) {
             permit.end();

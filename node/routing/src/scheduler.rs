@@ -10,7 +10,7 @@ use crate::local::LocalReplicas;
 use crate::member_info::MemberInfo;
 use crate::platform::{Env, GroupRequest, Platform, PlatformEvent};
 use crate::queue::{FairLock, within};
-use crate::replica_command::{ReplicaCommand, ReplicaReport, ViewDto, call, capacity_in, parse_report};
+use crate::replica_command::{ReplicaCommand, ReplicaReport, ViewDto, send_command};
 use crate::request_layer::RequestLayer;
 use crate::running_tasks::RunningTasks;
 use crate::shard_map::{ShardMap, ShardMapCache, ShardMapError};
@@ -20,7 +20,7 @@ use althing_raft::entry::ConfigStep;
 use althing_raft::ids::{GroupId, MemberId, Now, Term};
 use althing_raft::io::Role;
 use althing_raft::roster::Footprint;
-use althing_shard::load::{LoadHistory, MemberCapacity};
+use althing_shard::load::LoadHistory;
 use althing_shard::map::MemberRecord;
 use althing_shard::meta::tenants::{TenantChange, TenantRows};
 use althing_shard::meta::{MetaChange, MetaState};
@@ -30,8 +30,9 @@ use althing_shard::scheduler::{
 use althing_store::ops::{Command, OpResult};
 use althing_store::{Mvcc, StateStore};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Between two rounds while something is under way: a step of an operation takes about as long.
@@ -97,7 +98,7 @@ struct Memory {
 }
 
 /// When a member answered a look, and what it said.
-pub(crate) type Looked = (Now, Result<ReplicaReport, String>, Option<MemberCapacity>);
+pub(crate) type Looked = (Now, Result<ReplicaReport, String>);
 /// Why a step was begun, and what came of it.
 pub(crate) type Told = (String, Result<(), String>);
 
@@ -112,9 +113,8 @@ fn compaction<S: StateStore>(meta: &Mvcc<S>) -> Option<Command> {
 
 /// Asks a member for its report, as a task.
 pub(crate) async fn look_at<P: Platform>(platform: &P, member: MemberId, known: BTreeMap<u64, u64>) -> Looked {
-    let json = call(platform, member, &ReplicaCommand::Observe { known }, LOOK_TIMEOUT).await;
-    let capacity = json.as_deref().ok().and_then(capacity_in);
-    (platform.now(), json.and_then(|json| parse_report(&json)), capacity)
+    let report = send_command(platform, member, &ReplicaCommand::Observe { known }, LOOK_TIMEOUT).await;
+    (platform.now(), report)
 }
 
 /// Has a member do a step, as a task.
@@ -141,21 +141,21 @@ impl<P: Platform> Scheduler<P> {
     /// What cannot be done yet, and why. Empty on all members but the leader of the meta group.
     #[must_use]
     pub fn pending(&self) -> Vec<Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.pending.lock().clone()
     }
 
     /// The last reports of all members. Empty on all members but the leader of the meta group.
     #[must_use]
     pub fn seen(&self) -> Arc<Observed> {
-        Arc::clone(&self.seen.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.seen.lock())
     }
 
     fn set_seen(&self, seen: Arc<Observed>) {
-        *self.seen.lock().unwrap_or_else(PoisonError::into_inner) = seen;
+        *self.seen.lock() = seen;
     }
 
     fn set_pending(&self, pending: Vec<Pending>) {
-        *self.pending.lock().unwrap_or_else(PoisonError::into_inner) = pending;
+        *self.pending.lock() = pending;
     }
 
     /// The term in which this member leads the meta group, if it does.
@@ -228,7 +228,7 @@ impl<P: Platform> Scheduler<P> {
 
     async fn commit(&self, change: TenantChange, version: u64) -> Result<(), ShardMapError> {
         let command = encoded(&Command::Txn(change.into_txn(version)));
-        let (answer, _) = self
+        let answer = self
             .local
             .execute(GroupId::META, command)
             .await
@@ -506,10 +506,10 @@ impl<P: Platform> Scheduler<P> {
 impl Memory {
     /// Takes in what members answer within this time.
     async fn hear(&mut self, env: &impl Env, patience: Duration) {
-        for (member, (at, said, capacity)) in self.looks.ended(env, patience).await {
+        for (member, (at, said)) in self.looks.ended(env, patience).await {
             match said {
-                Ok(ReplicaReport::View(form)) => {
-                    self.load.record_capacity(member, capacity);
+                Ok(ReplicaReport::View(mut form)) => {
+                    self.load.record_capacity(member, form.capacity.take());
                     self.take_in(member, *form, at);
                 }
                 Ok(ReplicaReport::Done) => {
@@ -540,7 +540,6 @@ impl Memory {
         view.name = form.name;
         view.labels = form.labels;
         view.is_crowded = form.is_crowded;
-        view.needs_vote = !form.serves_without_vote;
         view.features = Some(form.features);
         view.heard = Some(now);
         view.groups.retain(|group, _| form.groups.contains_key(&group.0));

@@ -16,8 +16,9 @@ use althing_store::ops::{Command, KeyRange, OpResult, Range, Revision, Txn};
 use althing_store::{KeyspaceError, Mvcc, StateStore};
 use bytes::Bytes;
 use futures::channel::oneshot;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// Asks that wait for one sequencer's turn: a few for each shard of a large keyspace.
 const ASKS_MAX: usize = 8_192;
@@ -123,7 +124,7 @@ impl<P: Platform> Sequencers<P> {
 
     fn given_out(&self, group: GroupId) -> Result<(Term, Revision), KeyspaceError> {
         let leads = self.local.led_term(group)?;
-        let given_out = self.given_out.lock().unwrap_or_else(PoisonError::into_inner);
+        let given_out = self.given_out.lock();
         let known = given_out.get(&group).filter(|(term, _)| *term == leads);
         known.copied().ok_or(KeyspaceError::NotLeader)
     }
@@ -131,7 +132,7 @@ impl<P: Platform> Sequencers<P> {
     fn publish(&self, group: GroupId, core: &Sequencer) {
         match core.newest() {
             Some(newest) => {
-                let mut given_out = self.given_out.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut given_out = self.given_out.lock();
                 given_out.insert(group, newest);
             }
             None => self.forget(group),
@@ -139,7 +140,7 @@ impl<P: Platform> Sequencers<P> {
     }
 
     fn forget(&self, group: GroupId) {
-        let mut given_out = self.given_out.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut given_out = self.given_out.lock();
         given_out.remove(&group);
     }
 
@@ -167,7 +168,7 @@ impl<P: Platform> Sequencers<P> {
     }
 
     fn seat(self: &Arc<Self>, group: GroupId) -> Arc<Queue<SequencerRequest>> {
-        let mut seats = self.seats.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seats = self.seats.lock();
         seats.retain(|group, _| self.local.has(*group));
         let seat = seats.entry(group).or_insert_with(|| {
             let asks = Arc::new(Queue::default());
@@ -297,7 +298,7 @@ impl<P: Platform> Sequencers<P> {
     /// nothing can be given out, so on slow disks one would follow the other in vain.
     async fn run(&self, group: GroupId, txn: Txn) -> Result<bool, KeyspaceError> {
         let command = encoded(&Command::Txn(txn));
-        let (answer, _) = self.local.execute(group, command).await?;
+        let answer = self.local.execute(group, command).await?;
         match answer.result {
             Ok(OpResult::Txn { succeeded, .. }) => Ok(succeeded),
             Ok(_) => unreachable!("invariant: a transaction is answered as one"),

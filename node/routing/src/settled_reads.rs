@@ -23,8 +23,9 @@ use althing_shard::map::Sequencer;
 use althing_store::KeyspaceError;
 use althing_store::ops::Revision;
 use futures::channel::oneshot;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Reads that wait for one shard: as many requests as a member lets in.
@@ -71,7 +72,7 @@ impl<P: Platform> SettledReads<P> {
     }
 
     fn queues(&self) -> MutexGuard<'_, Queues> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queues.lock()
     }
 
     /// Waits until this member's replica of a shard has everything that was acknowledged before this was called, and
@@ -117,7 +118,7 @@ impl<P: Platform> SettledReads<P> {
     }
 
     fn resolved(&self) -> MutexGuard<'_, BTreeMap<GroupId, Resolved>> {
-        self.resolved.lock().unwrap_or_else(PoisonError::into_inner)
+        self.resolved.lock()
     }
 
     async fn resolve_if_behind(

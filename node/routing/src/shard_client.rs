@@ -6,8 +6,8 @@ use crate::message::{ShardRequest, ShardResponse};
 use crate::platform::{CallError, Platform};
 use althing_raft::ids::{GroupId, MemberId};
 use althing_store::KeyspaceError;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Groups whose last helpful member is remembered: more than a node has routes in use. Forgetting one costs a detour.
@@ -39,7 +39,7 @@ impl<P: Platform> ShardClient<P> {
     }
 
     fn guides(&self) -> MutexGuard<'_, BTreeMap<GroupId, PreferredReplica>> {
-        self.guides.lock().unwrap_or_else(PoisonError::into_inner)
+        self.guides.lock()
     }
 
     /// The replicas, the likely leader first.

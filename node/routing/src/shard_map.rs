@@ -7,16 +7,17 @@ use crate::platform::{Platform, PlatformEvent};
 use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::roster::Footprint;
 use althing_shard::map::{
-    FeatureLevel, KeyspaceId, KeyspaceRecord, KeyspaceState, MemberRecord, MemberState, Operation, RouteTable, Work,
+    KeyspaceId, KeyspaceRecord, KeyspaceState, MemberRecord, MemberState, Operation, RouteTable, Work,
 };
 use althing_shard::meta::tenants::TenantRows;
 use althing_shard::meta::{MapIncrement, MetaError, MetaState, REPLICAS_MAX, VERSION_KEY, map_rows};
 use althing_store::ops::{KeyRange, Range, Revision};
 use althing_store::{ChangeQuery, KeyspaceError, Mvcc, StateStore};
 use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 /// Most changed rows, and their bytes, that are read as an increment. Beyond that, reading the whole map is no slower.
 const INCREMENT_ROWS_MAX: usize = 8_192;
@@ -94,12 +95,6 @@ impl ShardMap {
         self.tables.get(&keyspace)
     }
 
-    /// Whether the releases of all these members have a feature level.
-    pub fn supports<'a>(&self, needed: FeatureLevel, members: impl IntoIterator<Item = &'a MemberId>) -> bool {
-        let level = |member| self.state.members.get(member).map(|record| record.features);
-        self.tenants.level() >= needed || members.into_iter().all(|member| level(member) >= Some(needed))
-    }
-
     /// All keyspaces that serve.
     pub fn tables(&self) -> impl Iterator<Item = (KeyspaceId, &Arc<RouteTable>)> {
         self.tables.iter().map(|(keyspace, table)| (*keyspace, table))
@@ -164,7 +159,7 @@ impl<P: Platform> ShardMapCache<P> {
     /// The leader of a shard, if this member is a follower that a move or merge will remove. Its replica would not learn the outcome
     /// of the commands that it forwards last, so they go to the leader by a call.
     pub(crate) fn leader_if_leaving(&self, group: GroupId) -> Option<MemberId> {
-        let map = self.shard_map.read().unwrap_or_else(PoisonError::into_inner);
+        let map = self.shard_map.read();
         let me = self.platform.me();
         let lists = |group, member| {
             map.state
@@ -186,7 +181,7 @@ impl<P: Platform> ShardMapCache<P> {
     /// The map as [`ShardMapCache::current`] last found it: for the answer to a request, which has just asked for that.
     #[must_use]
     pub fn last_found(&self) -> Arc<ShardMap> {
-        Arc::clone(&self.shard_map.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.shard_map.read())
     }
 
     /// The map as of this member's replica of the meta group. No message, and no waiting: while another thread reads
@@ -198,7 +193,7 @@ impl<P: Platform> ShardMapCache<P> {
             .platform
             .store(GroupId::META)
             .is_some_and(|meta| meta.current_revision().0 != present.revision.load(Ordering::Relaxed));
-        if is_behind && let Ok(_reading) = self.reading.try_lock() {
+        if is_behind && let Some(_reading) = self.reading.try_lock() {
             drop(present);
             return self.or_last_found(self.refresh());
         }
@@ -210,7 +205,7 @@ impl<P: Platform> ShardMapCache<P> {
     /// # Errors
     /// If the meta group is not here, or its rows cannot be read.
     pub fn latest(&self) -> Result<Arc<ShardMap>, ShardMapError> {
-        let _reading = self.reading.lock().unwrap_or_else(PoisonError::into_inner);
+        let _reading = self.reading.lock();
         self.refresh()
     }
 
@@ -281,7 +276,7 @@ impl<P: Platform> ShardMapCache<P> {
             }
             (map.revision, map.written_at) = (AtomicI64::new(revision), written_at);
         };
-        let mut published = self.shard_map.write().unwrap_or_else(PoisonError::into_inner);
+        let mut published = self.shard_map.write();
         if let Some(map) = Arc::get_mut(&mut published) {
             apply(map);
             return Arc::clone(&published);
@@ -295,7 +290,7 @@ impl<P: Platform> ShardMapCache<P> {
 
     fn publish(&self, map: ShardMap) -> Arc<ShardMap> {
         let map = Arc::new(map);
-        *self.shard_map.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&map);
+        *self.shard_map.write() = Arc::clone(&map);
         map
     }
 

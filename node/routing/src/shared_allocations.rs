@@ -10,8 +10,9 @@ use althing_raft::ids::{GroupId, MemberId};
 use althing_shard::multi_raft::{REQUESTS_MAX, REVISIONS_PER_ALLOCATION_MAX};
 use althing_store::ops::Revision;
 use futures::channel::oneshot;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Longest time that a sequencer may take for the revisions of a shard. The event loop asks again, and clients have a
@@ -40,7 +41,7 @@ impl<P: Platform> SharedAllocations<P> {
     }
 
     fn queues(&self) -> MutexGuard<'_, AllocationQueues> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queues.lock()
     }
 
     pub(crate) async fn allocate(

@@ -9,8 +9,9 @@ use althing_raft::ids::GroupId;
 use althing_shard::multi_raft::REQUESTS_MAX;
 use althing_store::KeyspaceError;
 use futures::channel::oneshot;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 type WaitingRead = oneshot::Sender<Result<(), KeyspaceError>>;
 
@@ -19,7 +20,7 @@ pub(crate) struct SharedResolves(Arc<Mutex<BTreeMap<GroupId, Batches<WaitingRead
 
 impl SharedResolves {
     fn queues(&self) -> MutexGuard<'_, BTreeMap<GroupId, Batches<WaitingRead>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) async fn wait<P: Platform>(&self, platform: &P, group: GroupId) -> Result<(), KeyspaceError> {

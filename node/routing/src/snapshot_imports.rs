@@ -8,9 +8,10 @@ use althing_raft::ids::{GroupId, MemberId};
 use althing_store::snapshot::{Import, Progress};
 use althing_store::{Mvcc, StateStore};
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// One snapshot on its way in.
 struct Incoming<S> {
@@ -47,7 +48,7 @@ impl<S> Default for SnapshotImports<S> {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 fn take_whole<S: StateStore>(place: &mut Option<Incoming<S>>, meta: &SnapshotMeta) -> Option<Incoming<S>> {

@@ -7,7 +7,6 @@
 macro_rules! common_replicas {
     ($parts:tt) => {
         type Engine = MemStore;
-        type Timeline = ();
 
         fn has_cluster(&self) -> bool {
             true
@@ -28,8 +27,6 @@ macro_rules! common_replicas {
         fn tenants(&self) -> &Tenants {
             &self.$parts.tenants
         }
-
-        fn trace(&self, _timeline: &()) {}
 
         async fn range(
             &self,

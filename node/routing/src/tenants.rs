@@ -19,10 +19,11 @@ use althing_shard::tenancy::{BURST, Bucket, DEBT_MAX, KeyspaceLimits, WEIGHT_DEF
 use althing_store::KeyspaceError;
 use holds::HeldBytes;
 use memory::{MemoryAccount, MemoryBudget, MemoryUse};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 use usage::MemberUsage;
 
@@ -122,7 +123,7 @@ pub(crate) fn is_reached(limit: Option<u32>, present: usize) -> bool {
 
 impl Tenant {
     fn rates(&self) -> MutexGuard<'_, Rates> {
-        self.rates.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rates.lock()
     }
 
     fn set_limits(&self, limits: KeyspaceLimits) {
@@ -446,12 +447,12 @@ impl Tenants {
     /// A keyspace, also if the shard map does not have it yet.
     #[must_use]
     pub fn get(&self, keyspace: KeyspaceId) -> Arc<Tenant> {
-        let all = self.all.read().unwrap_or_else(PoisonError::into_inner);
+        let all = self.all.read();
         if let Some(tenant) = all.get(&keyspace) {
             return Arc::clone(tenant);
         }
         drop(all);
-        let mut all = self.all.write().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.all.write();
         Arc::clone(all.entry(keyspace).or_insert_with(|| self.new_tenant()))
     }
 
@@ -483,21 +484,18 @@ impl Tenants {
     /// The present shares.
     #[must_use]
     pub fn shares(&self) -> Arc<Shares> {
-        Arc::clone(&self.shares.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.shares.read())
     }
 
     /// Whether the group is a shard of a keyspace that has used up its quota.
     #[must_use]
     pub fn is_full(&self, group: GroupId) -> bool {
-        self.full
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .contains(&group)
+        self.full.read().contains(&group)
     }
 
     /// Follows a new shard map.
     pub fn update(&self, map: &MetaState) {
-        let mut all = self.all.write().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.all.write();
         for (keyspace, record) in &map.keyspaces {
             let tenant = all.entry(*keyspace).or_insert_with(|| self.new_tenant());
             tenant.set_limits(record.limits);
@@ -509,10 +507,10 @@ impl Tenants {
         all.retain(|keyspace, tenant| map.keyspaces.contains_key(keyspace) || Arc::strong_count(tenant) > 1);
         drop(all);
         self.usage.is_shared.store(map.keyspaces.len() > 1, Ordering::Relaxed);
-        *self.shares.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(Shares::of_map(map));
+        *self.shares.write() = Arc::new(Shares::of_map(map));
         let is_full = |keyspace| map.keyspaces.get(&keyspace).is_some_and(|record| record.full);
         let full = map.shards.iter().filter(|(_, shard)| is_full(shard.keyspace));
-        *self.full.write().unwrap_or_else(PoisonError::into_inner) = full.map(|(group, _)| *group).collect();
+        *self.full.write() = full.map(|(group, _)| *group).collect();
     }
 }
 

@@ -15,8 +15,9 @@ use althing_raft::roster::Footprint;
 use althing_shard::txn::lock_wait;
 use althing_store::KeyspaceError;
 use althing_store::ops::{Command, Op, OpError, ShardCommand, Txn};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A smaller write is not counted: the bound on the number of requests covers it.
@@ -94,7 +95,7 @@ struct WriteWindow {
 
 impl WriteWindow {
     fn lock(&self) -> MutexGuard<'_, UnderWay> {
-        self.under_way.lock().unwrap_or_else(PoisonError::into_inner)
+        self.under_way.lock()
     }
 
     fn bytes(&self, now: Now) -> u64 {
@@ -218,7 +219,7 @@ impl<P: Platform> WriteAdmission<P> {
     }
 
     fn window(&self, group: GroupId) -> Arc<WriteWindow> {
-        let mut windows = self.windows.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut windows = self.windows.lock();
         if !windows.contains_key(&group) {
             let now = self.platform.now();
             windows.retain(|_, window| Arc::strong_count(window) > 1 || window.bytes(now) > 0);

@@ -1,9 +1,10 @@
 //! The memory that all logs of a member share.
 
 use althing_raft::ids::GroupId;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// However much the others have, a group may have one part in so many of the largest backlog.
 const BACKLOG_RESERVED_PARTS: usize = 256;
@@ -86,7 +87,7 @@ impl LogBudget {
     }
 
     fn usage(&self) -> MutexGuard<'_, LogUsage> {
-        self.usage.lock().unwrap_or_else(PoisonError::into_inner)
+        self.usage.lock()
     }
 
     /// Most bytes that a group may keep at a checkpoint, when it has `bytes`.

@@ -23,11 +23,12 @@ use althing_shard::map::KeyspaceId;
 use althing_store::ops::{Command, KeyRange, Op, Put, Txn};
 use bytes::Bytes;
 use heat::{COLUMN_SECONDS, HeatMap, Load, Range};
+use parking_lot::{Mutex, MutexGuard};
 use slow::{Slow, SlowRequests, shorten};
 use std::cell::Cell;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use waits::Waits;
 
 /// From here on a request is slow: etcd logs those that take as long.
@@ -65,7 +66,7 @@ pub(crate) struct Asked<'a> {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 /// A number that differs from call to call. It chooses the requests to count: of every eighth one, a client that reads and writes by turns

@@ -18,8 +18,9 @@ use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
 use futures::TryStreamExt;
+use parking_lot::Mutex;
 use serde::Deserialize;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 tokio::task_local! {
     /// Of the request that this task serves.
@@ -73,7 +74,7 @@ struct AuditedFields {
 /// Keeps a copy of what the handler reads of a body. So the handler's limit bounds it, and nothing is read for a caller who is refused.
 fn copying(request: Request, copy: &Arc<Mutex<Vec<u8>>>) -> Request {
     let copy = Arc::clone(copy);
-    let keep = move |piece: &bytes::Bytes| copy.lock().unwrap_or_else(PoisonError::into_inner).extend(piece);
+    let keep = move |piece: &bytes::Bytes| copy.lock().extend(piece);
     request.map(|body| Body::from_stream(body.into_data_stream().inspect_ok(keep)))
 }
 
@@ -109,8 +110,7 @@ pub(super) async fn record(
         request = copying(request, &body);
     }
     let response = CALLER.scope(caller, next.run(request)).await;
-    let fields: AuditedFields =
-        serde_json::from_slice(&body.lock().unwrap_or_else(PoisonError::into_inner)).unwrap_or_default();
+    let fields: AuditedFields = serde_json::from_slice(&body.lock()).unwrap_or_default();
     if let Some(keyspace) = fields.keyspace.filter(|_| route.as_str() != DELETION_PATH) {
         record.set_keyspace(&keyspace);
     }
@@ -144,12 +144,12 @@ impl PurgeAudit {
     /// Looks at the map from which a change is computed.
     pub(super) fn before(&self, map: TenantMap<'_>) {
         let restorable = map.deleted().filter(|id| !is_dropping(map, *id)).collect();
-        *self.restorable.lock().unwrap_or_else(PoisonError::into_inner) = restorable;
+        *self.restorable.lock() = restorable;
     }
 
     /// Looks at the map that the change has left.
     pub(super) fn after(self, map: TenantMap<'_>) {
-        let restorable = self.restorable.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let restorable = self.restorable.into_inner();
         for id in restorable.into_iter().filter(|id| is_dropping(map, *id)) {
             let caller = CALLER.try_with(AuditCaller::clone).unwrap_or_default();
             let mut record = AuditRecord::of_cluster("tenant.purge", caller).about(map.tenant(id).uid);

@@ -82,8 +82,10 @@ pub(super) async fn conditions(State(context): State<Context>) -> Json<Condition
         .iter()
         .filter_map(|group| Some(shard_map.state.shards.get(group)?.keyspace))
         .collect();
-    let mut conditions = Conditions::default();
-    conditions.member = of_member(&context, context.member.health.readiness().reason);
+    let mut conditions = Conditions {
+        member: of_member(&context, context.member.health.readiness().reason),
+        ..Conditions::default()
+    };
     for (id, record) in shard_map.visible() {
         let held = of_keyspace(record, over_share.contains_key(id), suspended.contains(id));
         if !held.is_empty() {

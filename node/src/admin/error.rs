@@ -29,7 +29,7 @@ impl From<TenantError> for ApiError {
             TenantError::NotFound(_) => ProblemReason::NotFound,
             TenantError::Conflict(_) => ProblemReason::Conflict,
             TenantError::Invalid(_) => ProblemReason::Invalid,
-            TenantError::NotNow(_) | _ => ProblemReason::Unavailable,
+            TenantError::NotNow(_) => ProblemReason::Unavailable,
         };
         refuse(reason, error.to_string())
     }

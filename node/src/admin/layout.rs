@@ -142,7 +142,7 @@ pub(super) struct KeyspaceFilter {
 
 /// The keyspaces, as this node knows them
 #[utoipa::path(get, path = paths::KEYSPACES,
-    params(("name" = Option<String>, Query, description = "lists only this one; members of 0.1.0 list all")),
+    params(("name" = Option<String>, Query, description = "lists only this one")),
     responses((status = 200, description = "the keyspaces", body = KeyspaceList)))]
 pub(super) async fn keyspaces(
     State(context): State<Context>,
@@ -415,17 +415,17 @@ pub(super) async fn cancel(
         )
     };
     let id = text.parse().map(OperationId).map_err(|_| unknown())?;
-    let before = std::sync::Mutex::new(None);
+    let before = parking_lot::Mutex::new(None);
     let state = update_map(&context, |state| {
         let operation = state.operations.get(&id).cloned();
-        *before.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = operation;
+        *before.lock() = operation;
         state.cancel(id)
     })
     .await?;
     tracing::info!(operation = %id, "an operation is given up");
     // What is left of it, or what it was.
     let operation = state.operations.get(&id).cloned();
-    let before = before.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let before = before.into_inner();
     let operation = operation.or(before).ok_or_else(unknown)?;
     Ok(Json(view(&context, &state).await.operation(id, &operation)))
 }

@@ -19,8 +19,8 @@ use althing_shard::meta::tenants::{DepartureRecord, DepartureState, TenantMap, T
 use althing_store::{FREEZE_BIT, KeyspaceError};
 use axum::Json;
 use axum::extract::{Path, State};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 type StateResponse = Result<Json<MigrationState>, ApiError>;
@@ -38,27 +38,25 @@ pub(super) struct MoverMessages(Mutex<BTreeMap<KeyspaceId, LoadMessages>>);
 
 impl MoverMessages {
     fn with<T>(&self, id: KeyspaceId, act: impl FnOnce(&mut LoadMessages) -> T) -> T {
-        act(self
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .entry(id)
-            .or_default())
+        act(self.0.lock().entry(id).or_default())
     }
 
     pub(super) fn retain(&self, stays: impl Fn(KeyspaceId) -> bool) {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .retain(|id, _| stays(*id));
+        self.0.lock().retain(|id, _| stays(*id));
     }
 }
 
 pub(super) fn departure(record: DepartureRecord) -> Departure {
-    let mut departure = Departure::default();
-    (departure.keyspace_id, departure.is_in_doubt) = (record.id.0, record.is_in_doubt(wall_seconds()));
-    (departure.keyspace, departure.uid, departure.operation) = (record.keyspace, record.uid, record.operation);
-    (departure.to, departure.to_name) = (record.to, record.to_name);
+    let mut departure = Departure {
+        keyspace_id: record.id.0,
+        is_in_doubt: record.is_in_doubt(wall_seconds()),
+        keyspace: record.keyspace,
+        uid: record.uid,
+        operation: record.operation,
+        to: record.to,
+        to_name: record.to_name,
+        ..Departure::default()
+    };
     if record.state == DepartureState::Moved {
         departure.phase = DeparturePhase::Moved;
     } else if record.state != DepartureState::Frozen {
@@ -68,8 +66,10 @@ pub(super) fn departure(record: DepartureRecord) -> Departure {
 }
 
 fn respond(context: &Context, map: TenantMap<'_>, rows: &TenantRows, name: &str) -> StateResponse {
-    let mut state = MigrationState::default();
-    (state.cluster, state.is_supported) = (format!("{:016x}", context.cluster()), map.supports_migrations());
+    let mut state = MigrationState {
+        cluster: format!("{:016x}", context.cluster()),
+        ..MigrationState::default()
+    };
     if let Some((id, _)) = map.state().keyspace(name) {
         (state.tenant, state.loaded_revision) = (Some(info(map, id)), map.tenant(id).loaded_revision);
     }
@@ -114,10 +114,6 @@ async fn with_message(
         context.renewals.movers.with(id, |messages| change(id, messages));
     }
     respond(context, map, &present.tenants, name)
-}
-
-fn unknown_action() -> ApiError {
-    refuse(ProblemReason::Invalid, "this release does not know the action")
 }
 
 fn is_frozen(departure: &DepartureRecord) -> bool {
@@ -218,7 +214,7 @@ pub(super) async fn depart(
     let updated = match action {
         DepartureAction::Freeze { from, to, to_name } => {
             let updated = context
-                .update(&|map| map.begin_departure_at(&name, &from, &to, &to_name, Some(wall_seconds())))
+                .update(&|map| map.begin_departure(&name, &from, &to, &to_name, wall_seconds()))
                 .await?;
             if let Some(frozen) = updated.tenants().departure(&name)?.filter(is_frozen) {
                 // With every shard that the keyspace has by now.
@@ -243,7 +239,6 @@ pub(super) async fn depart(
                 .await?
         }
         DepartureAction::Forget(operation) => context.update(&|map| map.forget_departure(&name, operation)).await?,
-        _ => return Err(unknown_action()),
     };
     respond(&context, updated.tenants(), &updated.rows, &name)
 }
@@ -284,7 +279,6 @@ pub(super) async fn prepare_load(
         }
         PreparationAction::Abort(id) => context.update(&|map| map.abort(KeyspaceId(id))).await?,
         PreparationAction::Release(id) => context.update(&|map| map.release(KeyspaceId(id))).await?,
-        _ => return Err(unknown_action()),
     };
     respond(&context, updated.tenants(), &updated.rows, &name)
 }

@@ -148,7 +148,7 @@ fn router(context: Context) -> Router {
             post(load::users).layer(DefaultBodyLimit::max(USERS_BYTES_MAX)),
         )
         .route(paths::LOADED, post(load::loaded))
-        .route(paths::FREEZE, post(freeze::freeze).delete(freeze::thaw))
+        .route(paths::FREEZE, delete(freeze::thaw))
         .route(LIST_PATH, get(tenants::tenants))
         .route(althing_admin::host_names::PATH, get(host_names::host_names))
         .route(

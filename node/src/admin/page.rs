@@ -101,7 +101,6 @@ fn file(kind: &'static str, content: &'static str) -> impl IntoResponse {
         load::rows,
         load::users,
         load::loaded,
-        super::freeze::freeze,
         super::freeze::thaw,
         super::tenants::tenants,
         super::tenants::delete_tenant,

@@ -5,7 +5,7 @@ use super::activity::look;
 use super::layout::check_leads;
 use althing_admin::{LayoutStatus, SuggestedSplit};
 use althing_insight::suggest_splits;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// For how long suggestions hold. Each look asks all members, and what changes faster is no reason for other shards.
@@ -23,7 +23,7 @@ struct Held {
 
 impl Suggestions {
     fn held(&self) -> MutexGuard<'_, Held> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

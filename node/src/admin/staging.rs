@@ -90,16 +90,19 @@ pub(super) async fn stage_load(
 ) -> Result<Json<StagedLoad>, ApiError> {
     check_uid(request.uid.as_deref())?;
     super::host_names::check_new_keyspace(&context, &request.keyspace, true).await?;
-    let mut wanted = LoadSpec::default();
-    wanted.layout = spec(request.layout.unwrap_or(KeyspaceRequest {
-        shards: 1,
-        ..KeyspaceRequest::default()
-    }))?;
-    (wanted.keyspace, wanted.key, wanted.uid) = (request.keyspace, request.key, request.uid);
-    wanted.replaces = request.replaces.map(KeyspaceId);
-    wanted.is_move = request.is_move;
-    wanted.needs_login = request.needs_login && context.shard_maps.current().tenants.level() >= FeatureLevel::CLOSED;
-    wanted.order = request.order.map(|order| (order.id, order.holder));
+    let wanted = LoadSpec {
+        layout: spec(request.layout.unwrap_or(KeyspaceRequest {
+            shards: 1,
+            ..KeyspaceRequest::default()
+        }))?,
+        keyspace: request.keyspace,
+        key: request.key,
+        uid: request.uid,
+        replaces: request.replaces.map(KeyspaceId),
+        is_move: request.is_move,
+        needs_login: request.needs_login && context.shard_maps.current().tenants.level() >= FeatureLevel::CLOSED,
+        order: request.order.map(|order| (order.id, order.holder)),
+    };
     let stage = |map: TenantMap<'_>| {
         let change = map.stage(&wanted, |id| context.renewals.is_idle(id, context.clock.now()))?;
         // The swap would refuse it too, but only after the whole load.
@@ -231,7 +234,7 @@ pub(super) async fn load_page(
     Path(id): Path<KeyspaceId>,
     after: Bytes,
 ) -> Result<Bytes, ApiError> {
-    let (load, present) = renewed(&context, id).await?;
+    let (load, _) = renewed(&context, id).await?;
     let (router, keys) = (
         KeyspaceRouter::for_loader(id, &context.layer),
         KeyRange::From([&after[..], b"\0"].concat().into()),
@@ -246,7 +249,7 @@ pub(super) async fn load_page(
             .range(range, ReadConsistency::Linearizable)
             .await
             .map(|(_, found)| found)
-    } else if load.phase == LoadPhase::Filling && context.tenants(&present).supports_migrations() {
+    } else if load.phase == LoadPhase::Filling {
         router.loaded_page(keys, BATCH_BYTES as u64).await
     } else {
         return Err(refuse(ProblemReason::Conflict, "this load cannot be read now"));

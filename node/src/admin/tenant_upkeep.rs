@@ -13,8 +13,8 @@ use althing_raft::ids::Now;
 use althing_shard::map::KeyspaceId;
 use althing_shard::meta::tenants::{DepartureRecord, TenantChange, TenantMap};
 use futures::StreamExt;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -32,7 +32,7 @@ pub(crate) struct LoadRenewals {
 
 impl LoadRenewals {
     fn all(&self) -> MutexGuard<'_, BTreeMap<KeyspaceId, Now>> {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+        self.heard.lock()
     }
 
     pub(super) fn renew(&self, id: KeyspaceId, now: Now) {

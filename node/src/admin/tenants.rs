@@ -136,14 +136,16 @@ pub(super) fn info(map: TenantMap<'_>, id: KeyspaceId) -> TenantInfo {
 }
 
 pub(super) fn order(record: &OrderRecord) -> Order {
-    let mut order = Order::default();
-    (order.keyspace, order.id, order.holder) = (record.keyspace.clone(), record.id.clone(), record.holder.clone());
-    order.state = match record.outcome {
-        None => OrderState::Open,
-        Some(OrderOutcome::Done) => OrderState::Done,
-        Some(_) => OrderState::Failed,
-    };
-    order
+    Order {
+        keyspace: record.keyspace.clone(),
+        id: record.id.clone(),
+        holder: record.holder.clone(),
+        state: match record.outcome {
+            None => OrderState::Open,
+            Some(OrderOutcome::Done) => OrderState::Done,
+            Some(_) => OrderState::Failed,
+        },
+    }
 }
 
 #[derive(Deserialize)]
@@ -165,7 +167,7 @@ pub(super) async fn tenants(
     let present = context.present_map().await?;
     let (map, mut list) = (context.tenants(&present), TenantList::default());
     list.cluster = format!("{:016x}", context.cluster());
-    (list.version, list.is_upgraded) = (present.state.version, map.is_upgraded());
+    list.version = present.state.version;
     list.level = map.level().number();
     list.tenants = map.tenants().map(|(id, ..)| info(map, id)).collect();
     list.tenants.sort_by(|a, b| a.name.cmp(&b.name));

@@ -176,5 +176,5 @@ pub(crate) async fn serve(
         let _ = drained.wait_for(|drained| *drained).await;
     };
     let scheduler = ClientScheduler::start(tenants);
-    althing_api::serve_scheduled(connections, until, |keyspace| scheduler.connection(keyspace)).await;
+    althing_api::serve(connections, until, |keyspace| scheduler.connection(keyspace)).await;
 }

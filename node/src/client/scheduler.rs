@@ -9,11 +9,12 @@ use crate::clock::{boottime, coarse_millis};
 use althing_api::{ConnectionKeyspace, ConnectionScheduler};
 use althing_routing::tenants::Tenants;
 use althing_shard::map::KeyspaceId;
+use parking_lot::Mutex;
 use rounds::{COST_MIN, ClientRounds, EXCESS_MIN, TaskClaim};
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -73,7 +74,7 @@ impl ClientScheduler {
     }
 
     fn with_state<T>(&self, act: impl FnOnce(&mut SchedulerState) -> T) -> T {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         state
             .rounds
             .spend(Duration::from_nanos(self.unreported.swap(0, Ordering::Relaxed)));

@@ -136,11 +136,8 @@ impl Config {
 
 /// Bytes of memory that this process can have: those of the machine, or of its control group.
 fn available() -> u64 {
-    let machine = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    // "MemTotal:       24565032 kB"
-    let total = machine.lines().find_map(|line| line.strip_prefix("MemTotal:"));
-    let total = total.and_then(|total| total.trim().trim_end_matches(" kB").parse::<u64>().ok());
-    let total = total.map_or(u64::MAX, |kib| kib.saturating_mul(1024));
+    let machine = rustix::system::sysinfo();
+    let total = machine.totalram.saturating_mul(machine.mem_unit.into());
     let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let limits = limit_files(&groups).into_iter().filter_map(|file| {
         // "max" is no limit.

@@ -28,11 +28,12 @@ use althing_routing::tenants::Tenants;
 use althing_shard::map::RouteTable;
 use althing_shard::route::home_of_leases;
 use althing_shard::scheduler::Observed;
+use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::available_parallelism;
 use std::time::Duration;
 
@@ -130,7 +131,7 @@ impl Recorder {
     }
 
     fn ring(&self) -> MutexGuard<'_, Ring> {
-        self.ring.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ring.lock()
     }
 
     /// When the volume and the quotas of keyspaces will be full, the soonest first.
@@ -148,12 +149,12 @@ impl Recorder {
     /// The share of its quota that a keyspace holds; 0 without a quota, or if this member does not know all of its shards.
     #[must_use]
     pub(crate) fn quota_used(&self, keyspace: &str) -> f64 {
-        let used = self.quotas_used.lock().unwrap_or_else(PoisonError::into_inner);
+        let used = self.quotas_used.lock();
         used.get(keyspace).copied().unwrap_or_default()
     }
 
     fn spaces(&self) -> MutexGuard<'_, Spaces> {
-        self.spaces.lock().unwrap_or_else(PoisonError::into_inner)
+        self.spaces.lock()
     }
 
     /// Records until the task is aborted.
@@ -202,7 +203,7 @@ impl Recorder {
                 space.held? as f64 / space.capacity.max(1) as f64,
             ))
         };
-        *self.quotas_used.lock().unwrap_or_else(PoisonError::into_inner) = spaces.iter().filter_map(share).collect();
+        *self.quotas_used.lock() = spaces.iter().filter_map(share).collect();
         let now = self.clock.lifetime().as_secs();
         self.spaces().record(now, spaces);
     }

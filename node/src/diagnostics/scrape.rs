@@ -25,8 +25,9 @@ use althing_shard::map::{KeyspaceId, Route, RouteTable};
 use althing_shard::multi_raft::GroupView;
 use althing_shard::route::home_of_leases;
 use althing_store::StoreSize;
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::time::sleep_until;
 
@@ -91,7 +92,7 @@ impl Scraper {
 
     /// Writes a page. It reads the engine's size from the file system, so that is done on a thread that may wait.
     async fn write(self: Arc<Self>, shard_map: Arc<ShardMap>) -> Option<Arc<str>> {
-        let rested = *self.rested.lock().unwrap_or_else(PoisonError::into_inner);
+        let rested = *self.rested.lock();
         if let Some(rested) = rested {
             sleep_until(rested.into()).await;
         }
@@ -100,7 +101,7 @@ impl Scraper {
         let this = Arc::clone(&self);
         let page = tokio::task::spawn_blocking(move || this.page(&shard_map, &views)).await;
         let rest = (began.elapsed() * REST).min(REST_MAX);
-        *self.rested.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now() + rest);
+        *self.rested.lock() = Some(Instant::now() + rest);
         match page {
             Ok(page) => Some(page.into()),
             Err(error) => {

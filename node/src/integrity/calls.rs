@@ -10,7 +10,6 @@ use althing_routing::platform::Rpc;
 use althing_store::repair::{RowCopies, RowQuery};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use std::sync::PoisonError;
 use std::time::Duration;
 
 /// No request waits for long work: the caller repeats it.
@@ -153,11 +152,7 @@ impl IntegrityService {
             },
             ReplicaCall::Hash(job) => self.work.hashes.poll(stores, store, job),
             ReplicaCall::Recheck => {
-                self.work
-                    .accused
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .insert(group);
+                self.work.accused.lock().insert(group);
                 ReplicaResponse::UnderWay
             }
             ReplicaCall::SendState { to, covers } => {

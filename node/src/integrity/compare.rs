@@ -7,6 +7,7 @@ use super::verdict::{ComparisonVerdict, judge};
 use crate::storage::damage_record::{DamageRecord, RepairStep};
 use crate::storage::identity::draw;
 use althing_raft::ids::{GroupId, MemberId};
+use backon::{BackoffBuilder, ExponentialBuilder};
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -17,8 +18,10 @@ const INDEX_TRIES: u32 = 8;
 const INDEX_TIMEOUT: Duration = Duration::from_secs(2);
 /// Ends the wait for a replica whose disk hangs.
 const HASH_TIMEOUT: Duration = Duration::from_secs(3_600);
-const POLL_INTERVAL_MIN: Duration = Duration::from_millis(5);
-const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
+const POLL_PAUSES: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(5))
+    .with_max_delay(Duration::from_millis(500))
+    .without_max_times();
 
 type Responses = BTreeMap<MemberId, ReplicaResponse>;
 
@@ -32,7 +35,7 @@ impl IntegrityService {
     ) -> Responses {
         let end = Instant::now() + timeout;
         let poll = |member: MemberId| async move {
-            let mut pause = POLL_INTERVAL_MIN;
+            let mut pauses = POLL_PAUSES.build();
             loop {
                 let response = self.ask(member, group, call).await;
                 let waits = match (call, response) {
@@ -42,8 +45,7 @@ impl IntegrityService {
                 if !waits || Instant::now() >= end {
                     return (member, response);
                 }
-                tokio::time::sleep(pause).await;
-                pause = (pause * 2).min(POLL_INTERVAL_MAX);
+                tokio::time::sleep(pauses.next().unwrap_or_default()).await;
             }
         };
         join_all(members.iter().copied().map(poll)).await.into_iter().collect()

@@ -5,9 +5,10 @@ use super::pace::{WORK_SLICE, hash_rest};
 use crate::storage::groups::{Groups, Store};
 use althing_store::HashQuery;
 use althing_store::ops::{OpError, Revision};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// Hashes under way, each on a thread. Further ones wait.
@@ -38,7 +39,7 @@ struct JobProgress {
 
 impl JobProgress {
     fn is_awaited(&self) -> bool {
-        self.asked.lock().unwrap_or_else(PoisonError::into_inner).elapsed() < ABANDONED_AFTER
+        self.asked.lock().elapsed() < ABANDONED_AFTER
     }
 }
 
@@ -49,10 +50,10 @@ pub(super) struct HistoryHashes(Mutex<BTreeMap<u64, Arc<JobProgress>>>);
 impl HistoryHashes {
     /// Starts the job, or says how far it is.
     pub(super) fn poll(&self, stores: &Arc<Groups>, store: Arc<Store>, job: HashJob) -> ReplicaResponse {
-        let mut jobs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut jobs = self.0.lock();
         jobs.retain(|_, progress| progress.is_awaited());
         if let Some(progress) = jobs.get(&job.id) {
-            *progress.asked.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+            *progress.asked.lock() = Instant::now();
             if let Some(&result) = progress.result.get() {
                 jobs.remove(&job.id);
                 return result.map_or(ReplicaResponse::Unable, ReplicaResponse::Hash);

@@ -27,8 +27,9 @@ use crate::transport::Transport;
 use althing_raft::ids::GroupId;
 use althing_store::SledStore;
 use history_hashes::HistoryHashes;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 

@@ -8,7 +8,6 @@ use althing_raft::io::Role;
 use althing_store::ScrubCursor;
 use althing_store::ops::Revision;
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
@@ -55,7 +54,7 @@ impl IntegrityService {
         let mut compared = BTreeMap::<GroupId, LastComparison>::new();
         loop {
             sleep(TICK).await;
-            let accused = std::mem::take(&mut *self.work.accused.lock().unwrap_or_else(PoisonError::into_inner));
+            let accused = std::mem::take(&mut *self.work.accused.lock());
             compared.retain(|group, _| self.stores().get(*group).is_some());
             for (group, store) in self.stores().all() {
                 if self.stores().lacks_state(group) {

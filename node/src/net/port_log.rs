@@ -6,8 +6,9 @@ use crate::config::listen_address::ListenAddress;
 use crate::net::socket::Socket;
 use crate::net::socket_options::Caller;
 use althing_api::audit::{AuditCaller, AuditOutcome, AuditRecord};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -125,7 +126,7 @@ impl PortLog {
     }
 
     fn is_news(&self, reason: &str) -> bool {
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut told = self.told.lock();
         told.is_news(reason, Instant::now())
     }
 }

@@ -4,10 +4,10 @@
 //! has a thread of its own, one at a time for each name, and while a name server does not answer, the addresses that are known from
 //! before are tried. The system's resolver cannot be told to give up: it takes up to 40 s with a search list.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -79,7 +79,7 @@ impl Default for Resolver {
 
 impl Resolver {
     fn known(&self) -> MutexGuard<'_, BTreeMap<String, Known>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 
     /// Addresses of `HOST:PORT`, the likeliest first; at least one.

@@ -1,8 +1,8 @@
 //! A member's [order](althing_admin::withdrawal) to leave the Services, and how far it has followed it.
 
 use althing_admin::withdrawal::WithdrawalPhase;
+use parking_lot::{Mutex, MutexGuard};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -26,7 +26,7 @@ pub(crate) struct Withdrawal {
 impl Withdrawal {
     /// The order that has not expired.
     fn order(&self, now: Instant) -> MutexGuard<'_, Option<Order>> {
-        let mut order = self.order.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut order = self.order.lock();
         order.take_if(|order| order.until <= now);
         order
     }

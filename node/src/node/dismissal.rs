@@ -1,7 +1,7 @@
-//! Ends a process that its cluster does not accept as a member.
+//! Ends a process that cannot be a member of its cluster.
 
 use super::Node;
-use althing_admin::volume::EXIT_REMOVED;
+use althing_admin::volume::{EXIT_OTHER_RELEASE, EXIT_REMOVED};
 use althing_raft::ids::MemberId;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -38,6 +38,15 @@ pub enum MemberDismissal {
         /// Peer address of this one.
         address: String,
     },
+    /// A peer runs a release that does not understand this one.
+    #[error(
+        "member {peer} runs a release before 0.1.1, which cannot work beside this one. Upgrade all members to 0.1.1 first, this \
+         one too; or stop all of them, and start them with this release"
+    )]
+    OutdatedPeer {
+        /// Its name.
+        peer: String,
+    },
 }
 
 impl MemberDismissal {
@@ -47,6 +56,7 @@ impl MemberDismissal {
         match self {
             Self::Removed { .. } => EXIT_REMOVED,
             Self::Duplicate { .. } => 1,
+            Self::OutdatedPeer { .. } => EXIT_OTHER_RELEASE,
         }
     }
 }
@@ -54,6 +64,13 @@ impl MemberDismissal {
 impl Node {
     /// Ends when the process on this volume must shut down.
     pub async fn dismissed(&self, data_dir: &Path) -> MemberDismissal {
+        tokio::select! {
+            dismissal = self.refused(data_dir) => dismissal,
+            peer = self.outdated_peer() => MemberDismissal::OutdatedPeer { peer },
+        }
+    }
+
+    async fn refused(&self, data_dir: &Path) -> MemberDismissal {
         let member = self.member.node.me;
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;

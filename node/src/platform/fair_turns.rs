@@ -5,8 +5,9 @@ use althing_routing::tenants::Share;
 use althing_shard::map::KeyspaceId;
 use althing_shard::multi_raft::REQUESTS_MAX;
 use althing_shard::tenancy::FairQueue;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::oneshot;
 
@@ -77,7 +78,7 @@ impl Turns {
     }
 
     fn queue(&self) -> MutexGuard<'_, TurnQueue> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) async fn begin(turns: &Arc<Self>, share: Share, units: usize) -> Result<Turn, KeyspaceError> {

@@ -191,7 +191,7 @@ impl Member {
             CallKind::Prompt
         };
         let span = self.call_span(request, SpanKind::Client, member);
-        let body = self.encode_call(request, span.as_ref(), member);
+        let body = Self::encode_call(request, span.as_ref());
         let answer = self.0.rpc.call(member, kind, body, timeout).await;
         let answer = answer
             .inspect_err(|error| traces::mark_failed(span.as_ref(), error))
@@ -350,7 +350,6 @@ impl Rpc for Member {
 
 impl Replicas for Member {
     type Engine = SledStore;
-    type Timeline = Timeline;
 
     fn me(&self) -> MemberId {
         self.0.node.me
@@ -416,7 +415,7 @@ impl Replicas for Member {
         &self.0.tenants
     }
 
-    async fn propose(&self, group: GroupId, command: Bytes) -> Result<(CommandResult, Timeline), ReplicaError> {
+    async fn propose(&self, group: GroupId, command: Bytes) -> Result<CommandResult, ReplicaError> {
         self.refuse_if_superseded().await?;
         self.refuse_if_suspended(group)?;
         let _counted = self.0.metrics.pending(group.0);
@@ -440,7 +439,7 @@ impl Replicas for Member {
                 self.count(group, Outcome::applied);
                 self.explain(&timeline);
                 self.add_command_spans(group, &timeline);
-                Ok((result, timeline))
+                Ok(result)
             }
             Ok(Answer::Host(Err(refusal))) => {
                 self.count(
@@ -475,9 +474,6 @@ impl Replicas for Member {
             }
         }
     }
-
-    /// `propose` has done that, also for the commands of other members.
-    fn trace(&self, _timeline: &Timeline) {}
 
     async fn catch_up(&self, group: GroupId, footprint: Footprint) -> Result<(), ReplicaError> {
         // Users still log in, to save keys that the survivors lack.

@@ -3,9 +3,10 @@
 
 use super::read_turns::ReadSize;
 use althing_raft::ids::{GroupId, MemberId};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -61,7 +62,7 @@ impl WindowPermit {
 
 impl ReadWindows {
     fn window(&self, key: WindowKey) -> Arc<ReadWindow> {
-        let mut windows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut windows = self.0.lock();
         if let Some(window) = windows.get(&key).and_then(Weak::upgrade) {
             return window;
         }

@@ -1,4 +1,4 @@
-//! The context of a trace in a call between members. Only members with `FeatureLevel::TRACES` get one. Pure.
+//! The context of a trace in a call between members. Pure.
 //!
 //! ```text
 //! call := Request (240) : context | ask (`althing_routing::message`)

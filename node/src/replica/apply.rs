@@ -27,9 +27,10 @@ use althing_routing::watch::Feeds;
 use althing_shard::Item;
 use althing_store::{ApplyItem, CommandResult};
 use isolation::catch_panic;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 use tokio::sync::mpsc;
 
@@ -173,7 +174,7 @@ impl Applier {
     }
 
     fn handed(&self) -> MutexGuard<'_, BTreeMap<GroupId, usize>> {
-        self.handed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.handed.lock()
     }
 
     fn fits_here(&self, items: &[Item]) -> bool {

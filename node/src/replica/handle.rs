@@ -18,9 +18,10 @@ use althing_shard::multi_raft::Participation;
 use althing_shard::multi_raft::{GROUP_REQUESTS_RESERVED, GroupView, REQUESTS_MAX};
 use althing_shard::{Done, Event, Refusal, WriteToken};
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
@@ -58,7 +59,7 @@ impl Place<'_> {
 
 impl Places {
     fn of_groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, usize>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn take(&self, group: GroupId) -> Place<'_> {
@@ -225,9 +226,7 @@ impl ReplicaHandle {
         }
         let (reader, answer) = Reader::new();
         let first = {
-            let mut reads = self.reads[self.event_loops.number_of(group)]
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
+            let mut reads = self.reads[self.event_loops.number_of(group)].lock();
             reads.push((group, reader, footprint));
             reads.len() == 1
         };
@@ -243,7 +242,7 @@ impl ReplicaHandle {
     /// One request each for a group's readers so far while they are few, so that none waits for a write of another's keys; one for
     /// many when they are many.
     pub(super) fn take_reads(&self, event_loop: usize) -> Vec<Event> {
-        let all = std::mem::take(&mut *self.reads[event_loop].lock().unwrap_or_else(PoisonError::into_inner));
+        let all = std::mem::take(&mut *self.reads[event_loop].lock());
         let mut by_group: BTreeMap<GroupId, Vec<(Reader, Footprint)>> = BTreeMap::new();
         for (group, reader, footprint) in all {
             by_group.entry(group).or_default().push((reader, footprint));

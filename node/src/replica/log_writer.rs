@@ -16,10 +16,11 @@ use althing_routing::health::SyncTimes;
 use althing_routing::stored_append::UnreadAppend;
 use althing_shard::{Event, WriteToken};
 use althing_wal::{Wal, WalError};
+use parking_lot::Mutex;
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::SyncSender;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
@@ -249,10 +250,7 @@ impl Writer {
         metrics.wal_fsync.observe(took.as_secs_f64());
         metrics.recent.syncs.add(took);
         if last.iter().any(Option::is_some) {
-            self.syncs
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .add(self.clock.now(), took);
+            self.syncs.lock().add(self.clock.now(), took);
         }
         if took >= SLOW_SYNC {
             let text = format!("a sync of the log took {:.1} s", took.as_secs_f64());

@@ -11,9 +11,9 @@ use crate::telemetry::timeline::Timeline;
 use althing_raft::io::RequestId;
 use althing_shard::{Done, Refusal, WriteToken};
 use althing_store::CommandResult;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
@@ -245,9 +245,7 @@ impl PendingRequests {
 
     /// Remembers when a write was synced.
     pub(crate) fn synced(&self, token: WriteToken, started: Instant, ended: Instant) {
-        let mut syncs = self.syncs[loop_of_token(token)]
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut syncs = self.syncs[loop_of_token(token)].lock();
         if syncs.len() >= SYNCS_MAX {
             syncs.pop_front();
         }
@@ -256,19 +254,17 @@ impl PendingRequests {
 
     /// When the sync that covered this write began and ended, if it is remembered.
     pub(crate) fn sync_of(&self, write: WriteToken) -> Option<(Instant, Instant)> {
-        let syncs = self.syncs[loop_of_token(write)]
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let syncs = self.syncs[loop_of_token(write)].lock();
         let at = syncs.partition_point(|(token, ..)| *token < write);
         syncs.get(at).map(|(_, started, ended)| (*started, *ended))
     }
 
     fn readers(&self) -> MutexGuard<'_, BTreeMap<RequestId, Vec<Reader>>> {
-        self.readers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.readers.lock()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<RequestId, Waiter>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+        self.all.lock()
     }
 }
 

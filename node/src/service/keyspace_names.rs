@@ -19,8 +19,9 @@ use althing_shard::meta::dropped_name_key;
 use althing_store::ops::{KeyRange, Range};
 use async_trait::async_trait;
 use declared::{DeclaredNames, labels_of};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use undeclared::UndeclaredNames;
@@ -64,12 +65,12 @@ impl MetaKeyspaceNames {
     }
 
     fn familiar(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.familiar.lock().unwrap_or_else(PoisonError::into_inner)
+        self.familiar.lock()
     }
 
     /// Whether a first label belongs to `default`, by this member's settings or the list of members.
     pub(crate) fn is_declared(&self, name: &str) -> bool {
-        let of_members = || self.of_members.lock().unwrap_or_else(PoisonError::into_inner);
+        let of_members = || self.of_members.lock();
         if self.declared.contains(name) || of_members().contains(name) {
             return true;
         }

@@ -5,13 +5,13 @@
 //! process, so it is never synced; without it the search begins anew.
 
 use althing_raft::ids::{GroupId, Index};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 const FORMAT_VERSION: u32 = 1;
 const FILE: &str = "crashes.json";
@@ -117,7 +117,7 @@ impl CrashGuard {
     }
 
     fn lock(&self) -> MutexGuard<'_, GuardState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Counts this start. To be called before any replica starts; `has` says whether a group has one.
@@ -142,7 +142,7 @@ impl CrashGuard {
         let is_free = || {
             self.state
                 .try_lock()
-                .is_ok_and(|state| !state.record.blocked.contains_key(&group.0))
+                .is_some_and(|state| !state.record.blocked.contains_key(&group.0))
         };
         self.is_searching.load(Ordering::Acquire) || (self.has_blocked.load(Ordering::Acquire) && !is_free())
     }

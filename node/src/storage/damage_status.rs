@@ -4,9 +4,9 @@ use crate::storage::damage_record::{DamageRecord, RepairStep};
 use althing_admin::CORRUPT_PREFIX;
 use althing_raft::ids::GroupId;
 use althing_store::StoreError;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 use tokio::sync::Notify;
 
@@ -50,7 +50,7 @@ pub(crate) struct DamageStatus {
 
 impl DamageStatus {
     fn findings(&self) -> MutexGuard<'_, Findings> {
-        self.findings.lock().unwrap_or_else(PoisonError::into_inner)
+        self.findings.lock()
     }
 
     pub(crate) fn set(&self, condition: StateCondition) {

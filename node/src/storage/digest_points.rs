@@ -4,9 +4,9 @@ use crate::storage::groups::Store;
 use althing_raft::ids::{GroupId, Index};
 use althing_shard::Item;
 use althing_store::StateDigest;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Each member compares one group at a time. Beyond this the oldest point goes.
 const POINTS_MAX: usize = 64;
@@ -27,7 +27,7 @@ pub(crate) struct DigestPoints {
 
 impl DigestPoints {
     fn points(&self) -> MutexGuard<'_, VecDeque<DigestPoint>> {
-        self.points.lock().unwrap_or_else(PoisonError::into_inner)
+        self.points.lock()
     }
 
     /// The digest at an index, if the state is there now, or was since the first call.

@@ -9,8 +9,9 @@ use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_raft::io::Start;
 use althing_routing::member_info::MemberInfo;
 use althing_store::{Mvcc, SledStore};
+use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 
 /// The state machine of one group, as this node keeps it.
 pub(crate) type Store = Mvcc<SledStore>;
@@ -61,51 +62,35 @@ impl Groups {
     }
 
     pub(crate) fn insert(&self, group: GroupId, store: Arc<Store>) {
-        self.stores
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(group, store);
+        self.stores.write().insert(group, store);
         self.note_change(group);
     }
 
     /// A state machine may have something to write out or to sweep, or a key index of another size. To be called after the change.
     pub(crate) fn note_change(&self, group: GroupId) {
-        self.changed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(group);
+        self.changed.lock().insert(group);
     }
 
     /// The groups that have come, changed or gone since the last call.
     pub(crate) fn take_changed(&self) -> BTreeSet<GroupId> {
-        std::mem::take(&mut self.changed.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.changed.lock())
     }
 
     #[must_use]
     pub(crate) fn get(&self, group: GroupId) -> Option<Arc<Store>> {
-        self.stores
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&group)
-            .cloned()
+        self.stores.read().get(&group).cloned()
     }
 
     pub(crate) fn begin_rebuild(&self, group: GroupId, start: &Start) {
         let first = start.log_start.index;
         let last = start.entries.last().map_or(first, |entry| entry.index);
-        let mut stateless = self.stateless.write().unwrap_or_else(PoisonError::into_inner);
+        let mut stateless = self.stateless.write();
         stateless.insert(group, (first, start.hard_state.commit.clamp(first, last)));
     }
 
     /// One of those two indexes, if the state is behind it.
     fn lacks(&self, group: GroupId, pick: fn((Index, Index)) -> Index) -> Option<Index> {
-        let index = pick(
-            *self
-                .stateless
-                .read()
-                .unwrap_or_else(PoisonError::into_inner)
-                .get(&group)?,
-        );
+        let index = pick(*self.stateless.read().get(&group)?);
         let store = self.get(group)?;
         (store.is_suspended() || store.applied().position.index < index).then_some(index)
     }
@@ -142,27 +127,20 @@ impl Groups {
     }
 
     pub(crate) fn remove(&self, group: GroupId) {
-        self.stateless
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(&group);
+        self.stateless.write().remove(&group);
         self.damage.set_dispute(group, None);
-        self.stores
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(&group);
+        self.stores.write().remove(&group);
         self.note_change(group);
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.stores.read().unwrap_or_else(PoisonError::into_inner).len()
+        self.stores.read().len()
     }
 
     #[must_use]
     pub(crate) fn all(&self) -> Vec<(GroupId, Arc<Store>)> {
         self.stores
             .read()
-            .unwrap_or_else(PoisonError::into_inner)
             .iter()
             .map(|(group, store)| (*group, Arc::clone(store)))
             .collect()

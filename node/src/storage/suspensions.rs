@@ -1,9 +1,9 @@
 //! Replicas that cannot apply their next entry. They keep their state, log and vote, and skip nothing; all others go on.
 
 use althing_raft::ids::{GroupId, Index};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -61,7 +61,7 @@ pub(crate) struct Suspensions {
 
 impl Suspensions {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, Suspension>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+        self.all.lock()
     }
 
     pub(crate) fn has_any(&self) -> bool {

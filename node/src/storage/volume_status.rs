@@ -7,8 +7,9 @@ use crate::telemetry::metrics::Metrics;
 use althing_raft::ids::Now;
 use althing_routing::apply::stands_still;
 use althing_routing::health::SyncTimes;
+use parking_lot::{Mutex, RwLock};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 /// How long an answer about room holds, so that thousands of requests a second do not each ask the file system: what comes in
@@ -41,7 +42,7 @@ impl DiskWait {
     /// As `begin` and `end` around some work, for one of several threads.
     pub(crate) fn during<T>(&self, clock: Clock, work: impl FnOnce() -> T) -> T {
         let change = |change: &dyn Fn(&mut Vec<Now>)| {
-            let mut all = self.parallel.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut all = self.parallel.lock();
             change(&mut all);
             self.since
                 .store(all.first().map_or(0, |oldest| oldest.0.max(1)), Ordering::Relaxed);
@@ -124,7 +125,7 @@ impl VolumeStatus {
     /// Space on the volume, some seconds ago at most.
     #[must_use]
     pub(crate) fn space(&self) -> Volume {
-        *self.space.read().unwrap_or_else(PoisonError::into_inner)
+        *self.space.read()
     }
 
     /// Free bytes that clients may still fill.
@@ -142,7 +143,7 @@ impl VolumeStatus {
                 self.metrics
                     .volume_size
                     .set(i64::try_from(volume.size).unwrap_or(i64::MAX));
-                *self.space.write().unwrap_or_else(PoisonError::into_inner) = volume;
+                *self.space.write() = volume;
             }
             Err(error) => tracing::warn!(%error, "cannot measure the volume"),
         }
@@ -248,7 +249,7 @@ impl VolumeStatus {
     /// See [`SyncTimes::wait`].
     pub(crate) fn wait_millis(&self) -> u64 {
         let waiting = self.log_waits().max(self.store_stands().unwrap_or_default());
-        let syncs = self.syncs.lock().unwrap_or_else(PoisonError::into_inner);
+        let syncs = self.syncs.lock();
         syncs.wait(self.clock.now(), waiting, self.election_timeout)
     }
 

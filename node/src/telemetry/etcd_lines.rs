@@ -88,8 +88,8 @@ impl Visit for Fields {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use parking_lot::Mutex;
     use std::io;
-    use std::sync::Mutex;
 
     static LINES: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
@@ -97,7 +97,7 @@ mod tests {
 
     impl io::Write for Lines {
         fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-            io::Write::write(&mut *LINES.lock().unwrap(), line)
+            io::Write::write(&mut *LINES.lock(), line)
         }
 
         fn flush(&mut self) -> io::Result<()> {
@@ -114,7 +114,7 @@ mod tests {
         tracing::subscriber::with_default(log, || {
             tracing::info!(address = %"127.0.0.1:2379", peers = 2, ok = true, "ready to \"serve\"");
         });
-        let lines = String::from_utf8(LINES.lock().unwrap().clone()).unwrap();
+        let lines = String::from_utf8(LINES.lock().clone()).unwrap();
         let line: Value = serde_json::from_str(lines.trim_end()).unwrap();
         assert_eq!(line["level"], "info");
         assert_eq!(line["msg"], r#"ready to "serve""#);

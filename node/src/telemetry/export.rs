@@ -3,14 +3,12 @@
 use crate::config::{Config, LogFormat};
 use crate::log_output;
 use crate::telemetry::etcd_lines::EtcdLines;
-use crate::telemetry::metrics::{Metrics, Outcome, Proposal, Shard};
 use crate::telemetry::tracer::Tracer;
 use althing_api::audit;
 use althing_otlp::{Exporters, MetricExporter};
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::gauge::Gauge;
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -21,28 +19,9 @@ use tracing_subscriber::layer::{Filter, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry};
 
-/// The names in OTLP that are not those of `/metrics`. Prometheus makes the same of the first five, which 0.1.0 sent. The last gives
-/// way to a sum of [`released_sums`], which would count twice beside it.
-const OTLP_NAMES: [(&str, &str); 6] = [
-    ("althing_groups", "althing.groups"),
-    ("althing_groups_led", "althing.groups.led"),
-    ("althing_groups_leaderless", "althing.groups.leaderless"),
-    ("althing_wal_bytes", "althing.wal.bytes"),
-    ("althing_volume_free_bytes", "althing.volume.free_bytes"),
-    ("althing_proposals_pending", "althing_shard_proposals_pending"),
-];
-
 /// Why telemetry cannot be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum TelemetryError {
-    /// The exporter refuses the endpoint.
-    #[error("cannot export to {endpoint}: {source}")]
-    Exporter {
-        /// Where to.
-        endpoint: String,
-        /// Why not.
-        source: opentelemetry_otlp::ExporterBuildError,
-    },
     /// A log was set up before.
     #[error("cannot set up the log: {0}")]
     Log(#[from] tracing_subscriber::util::TryInitError),
@@ -125,26 +104,23 @@ impl Telemetry {
         self.tracer.clone()
     }
 
-    /// Exports the pages that `scrape` writes of these metrics.
-    pub(crate) fn export_metrics<F>(&self, metrics: Arc<Metrics>, scrape: impl Fn() -> F + Send + 'static)
+    /// Exports the pages that `scrape` writes.
+    pub(crate) fn export_metrics<F>(&self, scrape: impl Fn() -> F + Send + 'static)
     where
         F: Future<Output = Option<Arc<str>>> + Send,
     {
-        let Some((mut exporter, runtime)) = self.metrics.lock().unwrap_or_else(PoisonError::into_inner).take() else {
+        let Some((mut exporter, runtime)) = self.metrics.lock().take() else {
             return;
         };
         let exports = async move {
             loop {
                 exporter.tick().await;
                 if let Some(page) = scrape().await {
-                    exporter.export(&[&page, &released_sums(&metrics)], &OTLP_NAMES).await;
+                    exporter.export(&page).await;
                 }
             }
         };
-        self.tasks
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .spawn_on(exports, &runtime);
+        self.tasks.lock().spawn_on(exports, &runtime);
     }
 
     /// Sends what waits; bounded by the exporters' own timeouts.
@@ -162,20 +138,6 @@ fn with_audit(filter: Targets) -> Targets {
         return filter;
     }
     filter.with_target(audit::TARGET, LevelFilter::INFO)
-}
-
-/// A page with the two sums over all shards that only OTLP has.
-fn released_sums(metrics: &Metrics) -> String {
-    let pending: i64 = metrics.proposals_pending.sum(Shard { shard: 0 }, Gauge::get);
-    let labels = Proposal {
-        shard: 0,
-        outcome: Outcome::applied,
-    };
-    let applied: u64 = metrics.proposals.sum(labels, Counter::get);
-    format!(
-        "# TYPE althing.proposals.pending gauge\nalthing.proposals.pending {pending}\n\
-         # TYPE althing.proposals.applied counter\nalthing.proposals.applied {applied}\n"
-    )
 }
 
 /// The resource attributes in the address of a member in Kubernetes, `POD.CLUSTER-peers.NAMESPACE.svc`. A variable from the

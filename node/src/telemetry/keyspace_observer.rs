@@ -7,9 +7,10 @@ use crate::telemetry::trace_limits::ForcedTraces;
 use althing_api::Observer;
 use althing_raft::ids::Now;
 use http::HeaderMap;
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::Histogram;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tonic::Code;
 use tracing::Span;
@@ -83,7 +84,7 @@ impl Observer for KeyspaceObserver {
     fn span(&self, method: &'static str, headers: &HeaderMap) -> Span {
         let keyspace = &self.labels.keyspace;
         self.member.tracer.span(method, keyspace, headers, || {
-            let mut forced = self.forced_traces.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut forced = self.forced_traces.lock();
             forced.admit(Now::default().after(self.created.elapsed()), keyspace)
         })
     }

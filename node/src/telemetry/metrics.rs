@@ -7,6 +7,7 @@ use crate::telemetry::recent::Recent;
 use crate::telemetry::shard_labels::{Named, OfShard, PerShard, ShardValue};
 use althing_admin::history::{EventKind, HistoryEvent};
 use althing_routing::tenants::Load;
+use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeLabel, EncodeLabelSet, EncodeLabelValue, LabelSetEncoder, LabelValueEncoder};
 use prometheus_client::metrics::counter::Counter;
@@ -17,7 +18,6 @@ use prometheus_client::registry::Registry;
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Content type of the text.
 pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -472,7 +472,7 @@ impl Metrics {
     /// Begins to set the gauges of groups anew ([`PerShard::fold`]). Held until the page is written, so that two scrapes at once do not add
     /// to each other's values.
     pub(crate) fn begin_scrape(&self) -> MutexGuard<'_, ()> {
-        let scraping = self.scraping.lock().unwrap_or_else(PoisonError::into_inner);
+        let scraping = self.scraping.lock();
         for gauges in [
             &self.raft_leader,
             &self.raft_has_leader,
@@ -530,7 +530,7 @@ impl Metrics {
     /// Takes note of the operations in the shard map, by their ids, at the member that runs the scheduler. Those that were there before and
     /// are not any more have ended. `None`: another member runs the scheduler, and counts.
     pub(crate) fn see_operations(&self, now: Option<BTreeMap<u64, OperationKind>>) {
-        let mut seen = self.operations_seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.operations_seen.lock();
         let note = |id: &u64, kind: OperationKind, what: &str| {
             let text = format!("{} of a shard {what} (operation {id})", kind.name());
             let event = HistoryEvent::new(EventKind::Operation, id.to_string(), text);

@@ -1,5 +1,7 @@
 //! What this process uses, as the kernel counts it.
 
+use procfs_core::FromRead;
+use procfs_core::process::{Stat, StatM};
 use std::collections::BTreeMap;
 
 /// Name of threads whose work takes minutes, and which no request needs.
@@ -22,9 +24,8 @@ impl ProcessUsage {
     /// As it is now.
     #[must_use]
     pub(crate) fn read() -> Self {
-        let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
         Self {
-            processor: used(&stat).map(|(_, seconds)| seconds),
+            processor: Stat::from_file("/proc/self/stat").ok().as_ref().map(seconds),
             ..Self::read_memory()
         }
     }
@@ -32,28 +33,19 @@ impl ProcessUsage {
     /// The same without the processor time, for which the kernel visits all threads.
     #[must_use]
     pub(crate) fn read_memory() -> Self {
-        let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
-        let pages = |field: usize| statm.split(' ').nth(field)?.parse::<i64>().ok();
-        let (resident, of_files) = (pages(1), pages(2));
-        let bytes = |pages: i64| pages * rustix::param::page_size() as i64;
+        let statm = StatM::from_file("/proc/self/statm").ok();
+        let bytes = |pages: u64| (pages * rustix::param::page_size() as u64).cast_signed();
         Self {
-            memory: resident.map(bytes),
-            anonymous: resident
-                .zip(of_files)
-                .map(|(resident, of_files)| bytes(resident - of_files)),
+            memory: statm.map(|statm| bytes(statm.resident)),
+            anonymous: statm.map(|statm| bytes(statm.resident.saturating_sub(statm.shared))),
             processor: None,
         }
     }
 }
 
-/// The name of the process or thread that this text of the kernel is about, and the seconds of processor time that it has used.
-fn used(stat: &str) -> Option<(&str, f64)> {
-    // The name may hold spaces and parentheses. It ends with the last parenthesis.
-    let (start, fields) = stat.rsplit_once(')')?;
-    let (_, name) = start.split_once('(')?;
-    let ticks = fields.split_whitespace().skip(11).take(2);
-    let ticks: f64 = ticks.filter_map(|ticks| ticks.parse::<f64>().ok()).sum();
-    Some((name, ticks / TICKS_PER_SECOND))
+/// The processor time that a process or thread has used.
+fn seconds(stat: &Stat) -> f64 {
+    (stat.utime + stat.stime) as f64 / TICKS_PER_SECOND
 }
 
 /// Seconds of processor time of each thread that this process has now, by the kernel's number of it, without [`MAINTENANCE`].
@@ -61,10 +53,8 @@ fn used(stat: &str) -> Option<(&str, f64)> {
 pub(crate) fn threads() -> BTreeMap<u32, f64> {
     let threads = std::fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
     let needed = threads.filter_map(|thread| {
-        let number = thread.file_name().to_str()?.parse().ok()?;
-        let stat = std::fs::read_to_string(thread.path().join("stat")).ok()?;
-        let (name, seconds) = used(&stat)?;
-        (name != MAINTENANCE).then_some((number, seconds))
+        let stat = Stat::from_file(thread.path().join("stat")).ok()?;
+        (stat.comm != MAINTENANCE).then(|| (stat.pid.cast_unsigned(), seconds(&stat)))
     });
     needed.collect()
 }
@@ -83,7 +73,5 @@ mod tests {
         );
         assert!(usage.processor.is_some_and(|seconds| seconds >= 0.0), "{usage:?}");
         assert!(!threads().is_empty());
-        let stat = "7 (a (b) c) S 1 2 3 4 5 6 7 8 9 10 150 50 0";
-        assert_eq!(used(stat), Some(("a (b) c", 2.0)));
     }
 }

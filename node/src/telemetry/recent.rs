@@ -4,9 +4,9 @@
 
 use althing_admin::history::HistoryEvent;
 use althing_raft::ids::{GroupId, MemberId, Term};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Events that wait for the recorder. A member that is lost may have led thousands of shards; the others are counted.
@@ -149,7 +149,7 @@ impl Recent {
     }
 
     fn events(&self) -> MutexGuard<'_, Events> {
-        self.events.lock().unwrap_or_else(PoisonError::into_inner)
+        self.events.lock()
     }
 
     /// Something happened.
@@ -173,7 +173,7 @@ impl Recent {
 
     /// A peer has answered so soon.
     pub(crate) fn note_round_trip(&self, peer: MemberId, took: Duration) {
-        let mut round_trips = self.round_trips.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut round_trips = self.round_trips.lock();
         round_trips.insert(peer, took);
     }
 
@@ -186,7 +186,7 @@ impl Recent {
     /// The round trips since the last time.
     #[must_use]
     pub(crate) fn take_round_trips(&self) -> BTreeMap<MemberId, Duration> {
-        std::mem::take(&mut *self.round_trips.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.round_trips.lock())
     }
 }
 

@@ -7,9 +7,9 @@ use althing_shard::WriteToken;
 use althing_shard::envelope::{self, CommandId};
 use althing_store::ops::Revision;
 use althing_wal::GroupWrite;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 use tokio::sync::oneshot;
 
@@ -54,7 +54,7 @@ impl Drop for AwaitGuard<'_> {
 
 impl RecentEntries {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn note_write(&self, write: WriteToken, writes: &[GroupWrite], queued: Instant) {

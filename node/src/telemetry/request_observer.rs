@@ -3,10 +3,11 @@
 use crate::telemetry::metrics::{Method, Metrics, Request};
 use crate::telemetry::recent::RequestKind;
 use crate::telemetry::tracer::Tracer;
+use parking_lot::RwLock;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::Histogram;
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tonic::Code;
 
@@ -51,7 +52,7 @@ impl RequestObserver {
             }
             return self.find(method, code).note(duration);
         }
-        if let Some(found) = self.good.read().unwrap_or_else(PoisonError::into_inner).get(method) {
+        if let Some(found) = self.good.read().get(method) {
             return self.note_good(found, duration);
         }
         if KV_METHODS.contains(&method) {
@@ -65,7 +66,7 @@ impl RequestObserver {
         }
         let found = self.find(method, code);
         self.note_good(&found, duration);
-        let mut good = self.good.write().unwrap_or_else(PoisonError::into_inner);
+        let mut good = self.good.write();
         good.insert(method, found);
     }
 

@@ -3,6 +3,7 @@
 //! A node may hold thousands of groups, and a series for each of them and of everything that is measured would be more than a metrics
 //! system takes. The first few are named; the others share one label.
 
+use parking_lot::RwLock;
 use prometheus_client::encoding::{EncodeLabelValue, EncodeMetric, LabelValueEncoder, MetricEncoder};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::family::{Family, MetricConstructor};
@@ -11,7 +12,7 @@ use std::collections::BTreeSet;
 use std::fmt::{self, Write};
 use std::hash::Hash;
 use std::ops::Deref;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 /// Groups with a label of their own: what fits on a dashboard, at about 70 series each.
 pub(crate) const SHARDS_LABELLED_MAX: usize = 32;
@@ -57,7 +58,7 @@ impl Named {
     pub(crate) fn add(&self, shard: u64) {
         let known = self.has(shard);
         if !known {
-            let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
+            let mut all = self.0.write();
             if all.len() < SHARDS_LABELLED_MAX {
                 all.insert(shard);
             }
@@ -67,7 +68,7 @@ impl Named {
     /// Takes the names of all groups but these, and gives what is free to the first of them. Says which lost theirs.
     pub(crate) fn keep(&self, live: impl Iterator<Item = u64> + Clone) -> Vec<u64> {
         let live: BTreeSet<u64> = live.collect();
-        let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.write();
         let gone = all.difference(&live).copied().collect();
         all.retain(|shard| live.contains(shard));
         for shard in live {
@@ -81,12 +82,12 @@ impl Named {
 
     /// The labels that there are.
     fn labels(&self) -> Vec<u64> {
-        let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.read();
         all.iter().copied().chain([OTHERS]).collect()
     }
 
     fn has(&self, shard: u64) -> bool {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).contains(&shard)
+        self.0.read().contains(&shard)
     }
 }
 

@@ -3,8 +3,8 @@
 use althing_raft::ids::Now;
 use althing_shard::map::KeyspaceId;
 use althing_shard::tenancy::{Bucket, share_of};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 /// Of one keyspace at one member. A traced request is forwarded alone, and a traced write costs a message to each voter.
@@ -53,7 +53,7 @@ pub(crate) struct FollowPermit<'a>(&'a FollowedEntries, Option<KeyspaceId>);
 impl FollowedEntries {
     /// `None` beyond the keyspace's share.
     pub(crate) fn admit(&self, keyspace: Option<KeyspaceId>) -> Option<FollowPermit<'_>> {
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.0.lock();
         let held = counts.by_keyspace.get(&keyspace).copied().unwrap_or_default();
         (held < share_of(FOLLOWED_ENTRIES_MAX - counts.total)).then(|| {
             counts.total += 1;
@@ -65,7 +65,7 @@ impl FollowedEntries {
 
 impl Drop for FollowPermit<'_> {
     fn drop(&mut self) {
-        let mut counts = self.0.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.0.0.lock();
         counts.total -= 1;
         if let Some(held @ 2..) = counts.by_keyspace.remove(&self.1) {
             counts.by_keyspace.insert(self.1, held - 1);
@@ -84,7 +84,7 @@ mod tests {
         let (leaderless, other) = (fill(1), fill(2));
         assert_eq!((leaderless.len(), other.len()), (3_072, 768));
         drop((leaderless, other));
-        assert!(followed.0.lock().unwrap().by_keyspace.is_empty());
+        assert!(followed.0.lock().by_keyspace.is_empty());
         assert_eq!(fill(2).len(), 3_072);
     }
 

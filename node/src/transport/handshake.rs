@@ -18,9 +18,10 @@ use althing_admin::recovery::has_gone_on;
 use althing_raft::ids::MemberId;
 use althing_shard::frame::{Frame, Hello, HelloReply, PREVIOUS_PROTOCOL_VERSION, PROTOCOL_VERSION, Purpose};
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// Time for the handshake.
@@ -277,7 +278,7 @@ impl Handshake {
     }
 
     fn note_duplicate(&self, peer: MemberId, reply: &HelloReply) {
-        let mut accepted_by = self.accepted_by.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut accepted_by = self.accepted_by.lock();
         if *reply == HelloReply::Accepted {
             accepted_by.insert(peer);
         } else if let HelloReply::Duplicate { address } = reply

@@ -3,9 +3,10 @@
 
 use althing_raft::ids::MemberId;
 use althing_shard::frame::Purpose;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::oneshot;
 
 /// Snapshots of one peer at a time: as many as it sends, and as many again whose connections broke without a word.
@@ -58,7 +59,7 @@ pub(crate) struct IncomingConnection {
 
 impl IncomingConnections {
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// A place for a new connection. It takes that of the peer's oldest one if the peer has as many as it may have. `None` if the peer is

@@ -7,8 +7,9 @@
 use crate::clock::Clock;
 use althing_raft::ids::{MemberId, Now};
 use althing_shard::frame::{Hello, Purpose};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// A hello waits for at most one and a half times this, which is within the time for a handshake.
@@ -87,7 +88,7 @@ fn is_alive(asked: Now, heard: Now, now: Now, silence: Duration) -> Option<bool>
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 #[cfg(test)]

@@ -17,18 +17,25 @@ use althing_shard::Event;
 use althing_shard::frame::{Frame, Purpose};
 use althing_shard::meta::LARGE_CLUSTER_MIN;
 use althing_shard::peer_addresses::Address;
+use backon::{BackoffBuilder, ExponentialBuilder};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
-/// First wait after a failed connection, doubled up to the largest: a restarted peer should be found within an election timeout.
-pub(crate) const BACKOFF_MIN: Duration = Duration::from_millis(50);
-pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// The longest wait after a failed connection: a restarted peer should be found within an election timeout.
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+/// The waits between attempts to connect. They never end.
+pub(super) fn reconnect_waits() -> impl Iterator<Item = Duration> {
+    let waits = ExponentialBuilder::new().with_min_delay(Duration::from_millis(50));
+    waits.with_max_delay(BACKOFF_MAX).without_max_times().build()
+}
 
 struct Link {
     address: Address,
@@ -49,7 +56,7 @@ struct Life {
 
 impl Life {
     fn liveness(&self) -> MutexGuard<'_, Liveness> {
-        self.liveness.lock().unwrap_or_else(PoisonError::into_inner)
+        self.liveness.lock()
     }
 
     /// The peer has shown a sign of life.
@@ -122,7 +129,7 @@ impl Peers {
 
     /// Connects to these peers, and disconnects from all others.
     pub(crate) fn update(&self, book: BTreeMap<MemberId, Address>) {
-        let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.links.lock();
         links.retain(|peer, link| {
             let keep = book.get(peer) == Some(&link.address);
             if !keep {
@@ -173,7 +180,7 @@ impl Peers {
 
     /// A call goes to a peer, which must be watched until it ends.
     pub(crate) fn need(&self, peer: MemberId) {
-        let links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let links = self.links.lock();
         if let Some(link) = links.get(&peer) {
             link.life.need(self.clock);
         }
@@ -183,7 +190,7 @@ impl Peers {
     pub(crate) fn send(&self, to: MemberId, messages: Vec<Message>) {
         // Not under the lock: messages are encrypted and written here, and senders to other peers must not wait for that.
         let send_queue = {
-            let links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+            let links = self.links.lock();
             links
                 .get(&to)
                 .inspect(|link| link.life.need(self.clock))
@@ -206,7 +213,7 @@ impl Peers {
     }
 
     fn sign_of_life(&self, peer: MemberId, sign: impl FnOnce(&mut Liveness, Now) -> bool) {
-        let links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let links = self.links.lock();
         if let Some(link) = links.get(&peer) {
             link.life.returned();
             if sign(&mut link.life.liveness(), self.clock.now()) {
@@ -218,7 +225,7 @@ impl Peers {
     /// Whether a peer shows no sign of life, so that a call to it would not be answered.
     #[must_use]
     pub(crate) fn is_silent(&self, peer: MemberId) -> bool {
-        let links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let links = self.links.lock();
         links.get(&peer).is_some_and(|link| *link.life.silent.borrow())
     }
 
@@ -234,20 +241,20 @@ impl Peers {
     }
 
     fn watch_silence(&self, peer: MemberId) -> Option<watch::Receiver<bool>> {
-        let links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let links = self.links.lock();
         links.get(&peer).map(|link| link.life.silent.subscribe())
     }
 
     /// Peers whose stream is needed and not open.
     pub(crate) fn missed(&self) -> BTreeSet<MemberId> {
-        let links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let links = self.links.lock();
         let missed = links.iter().filter(|(_, link)| link.life.liveness().is_missed());
         missed.map(|(peer, _)| *peer).collect()
     }
 
     /// Peers with an open stream.
     pub(crate) fn connected(&self) -> Vec<MemberId> {
-        let links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let links = self.links.lock();
         let connected = links.iter().filter(|(_, link)| link.life.liveness().is_open());
         connected.map(|(peer, _)| *peer).collect()
     }
@@ -255,11 +262,7 @@ impl Peers {
     /// Where a peer lives.
     #[must_use]
     pub(crate) fn address(&self, peer: MemberId) -> Option<Address> {
-        self.links
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&peer)
-            .map(|link| link.address.clone())
+        self.links.lock().get(&peer).map(|link| link.address.clone())
     }
 
     /// Ends all streams.
@@ -308,7 +311,7 @@ impl Stream {
         let gauge = self.metrics.peer_connected.get_or_create_owned(&label(peer));
         // It is there before the first measurement.
         drop(self.metrics.peer_round_trip.get_or_create(&label(peer)));
-        let mut backoff = BACKOFF_MIN;
+        let mut backoff = reconnect_waits();
         let mut told = false;
         loop {
             self.enter(Phase::Connecting);
@@ -339,7 +342,7 @@ impl Stream {
                     tracing::info!(%peer, address, error = %ended, "disconnected from a peer");
                     // A peer that accepts connections and ends them at once is not called in a loop.
                     if opened.elapsed() >= BACKOFF_MAX {
-                        backoff = BACKOFF_MIN;
+                        backoff = reconnect_waits();
                     }
                     if called {
                         // It is there: what waits for it need not wait any longer.
@@ -356,8 +359,8 @@ impl Stream {
             self.lost();
             self.life.liveness().enter(Phase::Waiting);
             tokio::select! {
-                () = tokio::time::sleep(backoff) => backoff = (backoff * 2).min(BACKOFF_MAX),
-                () = self.life.anew.notified() => backoff = BACKOFF_MIN,
+                () = tokio::time::sleep(backoff.next().unwrap_or_default()) => {}
+                () = self.life.anew.notified() => backoff = reconnect_waits(),
             }
         }
     }

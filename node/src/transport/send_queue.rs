@@ -14,10 +14,11 @@ use althing_routing::tenants::memory::{MemoryAccount, Reservation};
 use althing_shard::frame::messages_to_frames;
 use althing_shard::tenancy::FairQueue;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::mpsc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -97,7 +98,7 @@ impl SendQueue {
     /// # Errors
     /// If too much waits already; they are dropped.
     pub(crate) fn send(&self, messages: Vec<Message>) -> Result<(), Refused> {
-        let socket = self.socket.lock().unwrap_or_else(PoisonError::into_inner);
+        let socket = self.socket.lock();
         let parcel = match &*socket {
             Some(socket) if self.waiting.load(Ordering::Acquire) == 0 => {
                 let rest = write_now(socket, self.frames(&messages));
@@ -142,7 +143,7 @@ impl SendQueue {
 
     /// The stream begins. What waited for it is out of date.
     pub(crate) fn open(&self, socket: Arc<WriteHalf>, queued: &mut QueuedMessages) {
-        let mut present = self.socket.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut present = self.socket.lock();
         while queued.0.try_recv().is_ok() {
             self.waiting.fetch_sub(1, Ordering::AcqRel);
         }
@@ -151,7 +152,7 @@ impl SendQueue {
 
     /// The stream has ended.
     pub(crate) fn close(&self) {
-        *self.socket.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.socket.lock() = None;
     }
 
     /// Sends what waits, once something does. To be called again and again while the stream is open.

@@ -19,9 +19,10 @@ use althing_shard::frame::{Frame, Purpose, SnapshotHead};
 use althing_store::snapshot::{Export, Progress};
 use althing_store::{SledStore, StateStore};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;
@@ -95,8 +96,8 @@ impl Growth {
 struct Parked(Mutex<BTreeMap<(GroupId, MemberId), (Instant, Transfer)>>);
 
 impl Parked {
-    fn all(&self) -> std::sync::MutexGuard<'_, BTreeMap<(GroupId, MemberId), (Instant, Transfer)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn all(&self) -> parking_lot::MutexGuard<'_, BTreeMap<(GroupId, MemberId), (Instant, Transfer)>> {
+        self.0.lock()
     }
 
     /// Keeps it for a while; drops it if too many are kept already.
@@ -153,7 +154,7 @@ impl SnapshotSender {
 
     #[must_use]
     pub(crate) fn is_sending(&self, group: GroupId, to: MemberId) -> bool {
-        let transfers = self.transfers.lock().unwrap_or_else(PoisonError::into_inner);
+        let transfers = self.transfers.lock();
         transfers.get(&(group, to)).is_some_and(|task| !task.is_finished())
     }
 
@@ -184,7 +185,7 @@ impl SnapshotSender {
             };
             exports.replicas.tell(Event::SnapshotSent { group, to, covered });
         });
-        let mut transfers = self.transfers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut transfers = self.transfers.lock();
         transfers.retain(|_, task| !task.is_finished());
         if let Some(earlier) = transfers.insert((group, to), task) {
             earlier.abort();

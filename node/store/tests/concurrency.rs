@@ -167,7 +167,10 @@ fn try_put(keys: &Keys<Stopping>, key: &str, value: &str) -> bool {
     let mut next = keys.mvcc.applied();
     next.position.index = next.position.index.next();
     let command = ApplyItem::unstamped(Command::Put(put(key, value)));
-    keys.mvcc.try_apply_behind(&[command], next).unwrap().is_some()
+    keys.mvcc
+        .try_apply_awaited(&[command], next, &|_| true)
+        .unwrap()
+        .is_some()
 }
 
 impl StateStore for Stopping {

@@ -14,8 +14,9 @@ use althing_store::{
 use althing_wal::sim_disk::SimDisk;
 use althing_wal::{Disk, File};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::{fs, io};
 
 const GROUP: GroupId = GroupId::FIRST_SHARD;
@@ -30,22 +31,22 @@ struct SimValueFile {
 
 impl ValueFile for SimValueFile {
     fn size(&self) -> io::Result<u64> {
-        self.file.lock().unwrap().len()
+        self.file.lock().len()
     }
 
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        self.file.lock().unwrap().read_exact_at(buffer, offset)
+        self.file.lock().read_exact_at(buffer, offset)
     }
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.file.lock().unwrap().write_all_at(bytes, offset)
+        self.file.lock().write_all_at(bytes, offset)
     }
 
     fn sync_data(&self) -> io::Result<()> {
         if self.skips_syncs {
             Ok(())
         } else {
-            self.file.lock().unwrap().sync_data()
+            self.file.lock().sync_data()
         }
     }
 

@@ -5,7 +5,8 @@ use crate::support::{Node, eventually};
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::{PutRequest, RangeRequest};
 use althing_lincheck::{ClientId, Op, Outcome, Recorder, Reply, Seen, lin};
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
@@ -72,10 +73,7 @@ impl RecordedLoad {
                     } else {
                         Op::Get { key }
                     };
-                    let call = recorder
-                        .lock()
-                        .unwrap()
-                        .invoke(ClientId(client), op.clone(), nanoseconds(began));
+                    let call = recorder.lock().invoke(ClientId(client), op.clone(), nanoseconds(began));
                     let result = execute(&mut kv, &op).await;
                     served = result.is_ok();
                     let outcome = match result {
@@ -84,7 +82,7 @@ impl RecordedLoad {
                             error: status.to_string(),
                         },
                     };
-                    recorder.lock().unwrap().complete(call, outcome, nanoseconds(began));
+                    recorder.lock().complete(call, outcome, nanoseconds(began));
                     tokio::time::sleep(PERIOD).await;
                 }
             });
@@ -98,10 +96,10 @@ impl RecordedLoad {
 
     /// Waits until each client has written again.
     pub(super) async fn wait_for_writes(&self) {
-        let before = self.recorder.lock().unwrap().completed().len();
+        let before = self.recorder.lock().completed().len();
         for client in (0..).map(ClientId).take(self.clients.len()) {
             eventually("every member takes writes", || async {
-                let recorder = self.recorder.lock().unwrap();
+                let recorder = self.recorder.lock();
                 let own = recorder.completed()[before..]
                     .iter()
                     .filter(|event| event.client == client);
@@ -114,7 +112,7 @@ impl RecordedLoad {
 
     pub(super) async fn assert_linearizable(mut self) {
         self.clients.shutdown().await;
-        let history = std::mem::take(&mut *self.recorder.lock().unwrap()).finish(nanoseconds(self.began));
+        let history = std::mem::take(&mut *self.recorder.lock()).finish(nanoseconds(self.began));
         let verdict = lin::check(
             &history,
             lin::Options {

@@ -52,7 +52,7 @@ async fn record(shim: &Path) -> Recording {
     }
     assert!(node.terminate().success());
     file.read_to_end(&mut trace).unwrap();
-    let acks = std::mem::take(&mut *acks.lock().unwrap());
+    let acks = std::mem::take(&mut *acks.lock());
     Recording {
         events: parse(&trace, &root),
         cleaning: begun.unwrap().1..trace.len(),

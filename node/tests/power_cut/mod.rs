@@ -19,11 +19,12 @@ use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::maintenance_client::MaintenanceClient;
 use althing_api::pb::etcdserverpb::{CompactionRequest, DefragmentRequest, PutRequest, RangeRequest};
 use althing_search::amount;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tonic::transport::Channel;
 use trace::{Disk, Event, Mood, Op, parse, whole_bytes};
@@ -142,7 +143,7 @@ async fn load(node: &Node, trace: &Path, numbers: std::ops::Range<u64>, acks: &A
                         return;
                     }
                     let at = std::fs::metadata(&trace).unwrap().len() as usize;
-                    acks.lock().unwrap().push(Ack { at, client, number });
+                    acks.lock().push(Ack { at, client, number });
                 }
             })
         })
@@ -186,8 +187,8 @@ async fn record(shim: &Path, lie: &str, rounds: u64) -> Recording {
     let half = rounds / 2;
     let pid = node.pid();
     let killer = async {
-        let goal = acks.lock().unwrap().len() + CLIENTS as usize * (half - rounds / 3) as usize / 2;
-        while acks.lock().unwrap().len() < goal {
+        let goal = acks.lock().len() + CLIENTS as usize * (half - rounds / 3) as usize / 2;
+        while acks.lock().len() < goal {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         rustix::process::kill_process(pid, rustix::process::Signal::USR2).unwrap();
@@ -219,7 +220,7 @@ async fn record(shim: &Path, lie: &str, rounds: u64) -> Recording {
     assert!(node.terminate().success());
     let trace = std::fs::read(&trace_path).unwrap();
     let events = parse(&trace, &root);
-    let acks = std::mem::take(&mut *acks.lock().unwrap());
+    let acks = std::mem::take(&mut *acks.lock());
     Recording {
         trace,
         events,
@@ -463,11 +464,11 @@ async fn replay(recording: Arc<Recording>, focus: Focus, count: usize, seed: u64
                 let text = format!(
                     "image {number} of seed {seed}: cut {kind} at {cut}, {mood:?} of the unsynced kept: {loss}"
                 );
-                losses.lock().unwrap().push(text);
+                losses.lock().push(text);
             }
             let done = done.fetch_add(1, std::sync::atomic::Ordering::Relaxed) + 1;
             if done % 10 == 0 || done == count {
-                let lost = losses.lock().unwrap().len();
+                let lost = losses.lock().len();
                 eprint!(
                     "\r  {done} of {count} images, {lost} losses, {:.0} s ",
                     began.elapsed().as_secs_f64()
@@ -480,7 +481,7 @@ async fn replay(recording: Arc<Recording>, focus: Focus, count: usize, seed: u64
         task.await.unwrap();
     }
     eprintln!("\n  images by kind: {kinds:?}");
-    std::mem::take(&mut *losses.lock().unwrap())
+    std::mem::take(&mut *losses.lock())
 }
 
 fn describe(recording: &Recording) {

@@ -26,11 +26,12 @@ use althing_raft::message::{Body, Message};
 use althing_shard::frame::{Frame, Hello, PROTOCOL_VERSION, Purpose};
 use bytes::{Bytes, BytesMut};
 use http::uri::PathAndQuery;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::future::{Ready, ready};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, duplex, split};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -119,12 +120,12 @@ type Overheard = Arc<Mutex<Vec<Vec<u8>>>>;
 /// Writes down what one more caller says to a member.
 fn overhear(overheard: Overheard) -> impl FnMut(&[u8]) -> Ready<bool> {
     let number = {
-        let mut all = overheard.lock().unwrap();
+        let mut all = overheard.lock();
         all.push(Vec::new());
         all.len() - 1
     };
     move |said: &[u8]| {
-        overheard.lock().unwrap()[number].extend_from_slice(said);
+        overheard.lock()[number].extend_from_slice(said);
         ready(true)
     }
 }
@@ -387,7 +388,7 @@ async fn a_neighbour_without_a_certificate_of_the_cluster_changes_reads_and_brea
     assert!(before[0].1.contains(SECRET), "{before:?}");
 
     // The value has gone from member to member by now.
-    let mut recordings = overheard.lock().unwrap().clone();
+    let mut recordings = overheard.lock().clone();
     for recording in &recordings {
         check_hides_secret(recording, "what members say to each other");
     }

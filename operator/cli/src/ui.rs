@@ -1,10 +1,10 @@
 //! The output of `up`: a spinner for each member on a terminal, and plain lines otherwise.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
+use parking_lot::Mutex;
 
 use crate::view::paint::{Paint, Tone};
 
@@ -75,7 +75,7 @@ impl Ui {
         let Some(progress) = &self.progress else {
             return;
         };
-        let mut spinners = self.spinners.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut spinners = self.spinners.lock();
         let prefix = format!("{cluster}:");
         let gone: Vec<String> = spinners
             .keys()

@@ -9,9 +9,10 @@
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -104,7 +105,7 @@ impl Harness {
         const STARTED: &str = "started (pid ";
         let harness = Harness::new();
         other.hears(STARTED);
-        let said = other.said.lock().unwrap().clone();
+        let said = other.said.lock().clone();
         let (member, _) = said.rsplit_once(STARTED).unwrap().1.split_once(')').unwrap();
         let _paused = [other.supervisor.as_ref().unwrap().id(), member.parse().unwrap()].map(PausedProcess::new);
         let copied = Command::new("cp")
@@ -119,12 +120,8 @@ impl Harness {
     /// Waits until a supervisor has printed a text.
     fn hears(&self, what: &str) {
         let deadline = Instant::now() + PATIENCE;
-        while !self.said.lock().unwrap().contains(what) {
-            assert!(
-                Instant::now() < deadline,
-                "{what:?} is not said: {}",
-                self.said.lock().unwrap()
-            );
+        while !self.said.lock().contains(what) {
+            assert!(Instant::now() < deadline, "{what:?} is not said: {}", self.said.lock());
             std::thread::sleep(AGAIN);
         }
     }
@@ -219,7 +216,7 @@ impl Harness {
         std::thread::spawn(move || {
             out.lines().map_while(Result::ok).for_each(|line| {
                 println!("up: {line}");
-                said.lock().unwrap().push_str(&(line + "\n"));
+                said.lock().push_str(&(line + "\n"));
             })
         });
         self.supervisor = Some(child);

@@ -7,7 +7,6 @@ use althing_crds::names::{ANNOTATION_EVACUATE, volume_of};
 
 /// One thing to do.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Advice {
     /// A command.
     Run(Command),
@@ -17,7 +16,6 @@ pub enum Advice {
 
 /// A command about one member.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Command {
     /// What it does.
     pub action: Action,
@@ -31,7 +29,6 @@ pub struct Command {
 
 /// What a [`Command`] does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Action {
     /// Gives each shard of the member a replica on another member.
     Evacuate,
@@ -47,7 +44,6 @@ pub enum Action {
 
 /// When a [`Command`] is safe.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Precondition {
     /// Always: it destroys nothing.
     None,
@@ -59,7 +55,6 @@ pub enum Precondition {
 
 /// The field or object to correct.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Correction {
     /// `spec.members` is too small.
     Members,

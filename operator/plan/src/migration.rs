@@ -15,7 +15,6 @@ const MANUAL: &str = "docs/operate/move-tenants.md";
 
 /// The observed state.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct MigrationObserved {
     /// The id of its order.
     pub order: String,
@@ -55,7 +54,6 @@ pub struct MigrationObserved {
 
 /// A step. Each is safe to repeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum MigrationStep {
     /// Have a Job that copies.
     Copy,
@@ -81,7 +79,6 @@ pub enum MigrationStep {
 
 /// What to do now, and what to say.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct MigrationPlan {
     /// The next step.
     pub step: Option<MigrationStep>,

@@ -6,7 +6,6 @@ macro_rules! reasons {
     ($($name:ident,)+) => {
         /// Why a condition has its status. `docs/reference/conditions.md` has the meanings.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-        #[non_exhaustive]
         pub enum Reason {
             $(#[doc = concat!("`", stringify!($name), "`")] $name,)+
         }

@@ -8,8 +8,23 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use semver::Version;
+
 use crate::Reason;
 use crate::model::Held;
+
+/// The earliest release that the operator manages, and from which members are upgraded one by one.
+const OLDEST: Version = Version::new(0, 1, 1);
+
+/// A version such as `0.2.1` or `v0.2.0-rc.1`.
+fn parse(version: &str) -> Option<Version> {
+    Version::parse(version.strip_prefix('v').unwrap_or(version)).ok()
+}
+
+/// A prerelease counts as its release.
+fn is_outdated(version: &Version) -> bool {
+    Version::new(version.major, version.minor, version.patch) < OLDEST
+}
 
 /// What a member says of its program.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -34,13 +49,9 @@ impl fmt::Display for Minor {
 }
 
 impl Minor {
-    /// The minor release of a semantic version such as `0.2.1` or `v0.2.0-rc.1`; `None` for any other text.
+    /// The minor release of a semantic version; `None` for any other text.
     fn of_version(version: &str) -> Option<Self> {
-        let numbers = version.strip_prefix('v').unwrap_or(version).split(['-', '+']).next()?;
-        let mut parts = numbers.split('.');
-        let mut number = || parts.next()?.parse::<u64>().ok();
-        let (major, minor, _patch) = (number()?, number()?, number()?);
-        parts.next().is_none().then_some(Self { major, minor })
+        parse(version).map(|Version { major, minor, .. }| Self { major, minor })
     }
 
     fn of_image(reference: &str) -> Option<Self> {
@@ -100,9 +111,6 @@ pub fn held(declared: &str, served: &str, members: &[Program]) -> Option<Held> {
     let (from, to) = (Minor::of_image(served)?, Minor::of_image(declared)?);
     let running = running(members);
     let own_numbers = !running.is_empty() && !running.contains_key(&from);
-    if to == from || own_numbers {
-        return None;
-    }
     let refused = |message: String| {
         Some(Held {
             reason: Reason::VersionRefused.word(),
@@ -110,6 +118,26 @@ pub fn held(declared: &str, served: &str, members: &[Program]) -> Option<Held> {
             passes: false,
         })
     };
+    let is_old = |version: &str| parse(version).as_ref().is_some_and(is_outdated);
+    if own_numbers {
+        return None;
+    } else if tag(declared).is_some_and(is_old) {
+        return refused(format!(
+            "releases before {OLDEST} are not supported; declare {OLDEST} or a later one"
+        ));
+    } else if to == from {
+        return None;
+    } else if members.iter().any(|member| is_old(&member.version))
+        || (members.is_empty() && tag(served).is_some_and(is_old))
+    {
+        let is_under_way = !tag(served).is_some_and(is_old);
+        let message =
+            format!("a member runs a release before {OLDEST}, and {to} is declared; upgrade all to {OLDEST} first");
+        return refused(message).map(|held| Held {
+            passes: is_under_way,
+            ..held
+        });
+    }
     let pending = |still: &Minor| Held {
         reason: Reason::VersionPending.word(),
         message: format!(
@@ -167,7 +195,7 @@ mod tests {
     use super::*;
 
     /// The reason and the message; empty if the declared tag is accepted. `reported` has the members' versions, some with the
-    /// first release that reads what they write: `0.2.0 0.1.0`.
+    /// first release that reads what they write: `0.2.0 0.1.1`.
     fn judged(served: &str, reported: &[&str], declared: &str) -> String {
         let image = |tag: &str| format!("registry:5000/team/althing-node:{tag}");
         let program = |said: &&str| {
@@ -185,51 +213,58 @@ mod tests {
     #[test]
     fn members_go_up_by_one_minor_release_and_back_as_far_as_their_data_can_be_read() {
         for (served, reported, declared, says) in [
-            ("0.1.0", &["0.1.0"][..], "0.1.3", ""),
-            ("0.1.3", &["0.1.3"], "0.1.0", ""),
-            ("0.1.0", &["0.1.0"], "0.2.0", ""),
-            ("0.1.0", &["0.1.0"], "0.2.0-rc.1", ""),
-            ("0.1.0", &[], "0.2.0", ""),
-            ("0.1.0", &["0.1.0"], "0.4.0", "VersionRefused: members run release 0.1"),
-            ("0.1.0", &["0.1.0"], "0.4.0", "upgrade to 0.2 first"),
-            ("0.1.0", &[], "0.3.0", "upgrade to 0.2 first"),
+            ("0.1.1", &["0.1.1"][..], "0.1.3", ""),
+            ("0.1.3", &["0.1.3"], "0.1.1", ""),
+            ("0.1.1", &["0.1.1"], "0.2.0", ""),
+            ("0.1.1", &["0.1.1"], "0.2.0-rc.1", ""),
+            ("0.1.1", &[], "0.2.0", ""),
+            ("0.1.1", &["0.1.1"], "0.4.0", "VersionRefused: members run release 0.1"),
+            ("0.1.1", &["0.1.1"], "0.4.0", "upgrade to 0.2 first"),
+            ("0.1.1", &[], "0.3.0", "upgrade to 0.2 first"),
+            ("0.1.0", &["0.1.0"], "0.1.1", ""),
+            ("0.1.0", &["0.1.0"], "0.1.0", "declare 0.1.1 or a later one"),
+            ("0.1.1", &["0.1.1"], "0.1.0", "declare 0.1.1 or a later one"),
+            ("0.1.0", &["0.1.0"], "0.2.0", "upgrade all to 0.1.1 first"),
+            ("0.1.0", &[], "0.2.0", "upgrade all to 0.1.1 first"),
+            ("0.1.1", &["0.1.0", "0.1.1"], "0.2.0", "upgrade all to 0.1.1 first"),
+            ("0.1.1-dev.g1", &["0.1.1-dev.g1"], "0.2.0", ""),
             ("0.9.2", &["0.9.2"], "1.0.0", ""),
             ("0.9.2", &["0.9.2"], "1.1.0", "upgrade to 1.0 first"),
             // The rollout to 0.2 has begun, and no member has served with 0.2 yet.
-            ("0.1.0", &["0.1.0", "0.2.0"], "0.2.0", ""),
-            ("0.1.0", &["0.1.0", "0.2.0"], "0.1.0", ""),
+            ("0.1.1", &["0.1.1", "0.2.0"], "0.2.0", ""),
+            ("0.1.1", &["0.1.1", "0.2.0"], "0.1.1", ""),
             // One member has served with 0.2.
-            ("0.2.0", &["0.1.0", "0.2.0"], "0.2.1", ""),
-            ("0.2.0", &["0.1.0", "0.2.0"], "0.1.0", ""),
+            ("0.2.0", &["0.1.1", "0.2.0"], "0.2.1", ""),
+            ("0.2.0", &["0.1.1", "0.2.0"], "0.1.1", ""),
             (
                 "0.2.0",
-                &["0.1.0", "0.2.0"],
+                &["0.1.1", "0.2.0"],
                 "0.3.0",
                 "VersionPending: release 0.3 is declared, and a member still runs 0.1",
             ),
             // The upgrade has ended.
-            ("0.2.0", &["0.2.0"], "0.1.0", "VersionRefused: members run release 0.2"),
-            ("0.2.0", &["0.2.0"], "0.1.0", "declare 0.2 again"),
-            ("0.3.0", &["0.3.0"], "0.1.0", "declare 0.3 again"),
+            ("0.2.0", &["0.2.0"], "0.1.1", "VersionRefused: members run release 0.2"),
+            ("0.2.0", &["0.2.0"], "0.1.1", "declare 0.2 again"),
+            ("0.3.0", &["0.3.0"], "0.1.1", "declare 0.3 again"),
             ("1.0.0", &["1.0.0"], "0.9.0", "declare 1.0 again"),
             // The members say which release reads what they have written. A silent one runs the same release as the others.
-            ("0.2.0", &["0.2.0 0.1.0"], "0.1.0", ""),
-            ("0.2.0", &["0.2.0 0.1.0+d7ef0d03"], "0.1.0", ""),
-            ("0.2.0", &["0.2.0 0.1.0", "0.2.0"], "0.1.0", ""),
-            ("0.2.0", &["0.2.0 0.2.0"], "0.1.0", "declare 0.2 again"),
-            ("0.2.0", &["0.1.0 0.1.0", "0.2.0 0.2.0"], "0.1.0", "declare 0.2 again"),
+            ("0.2.0", &["0.2.0 0.1.1"], "0.1.1", ""),
+            ("0.2.0", &["0.2.0 0.1.1+90313641"], "0.1.1", ""),
+            ("0.2.0", &["0.2.0 0.1.1", "0.2.0"], "0.1.1", ""),
+            ("0.2.0", &["0.2.0 0.2.0"], "0.1.1", "declare 0.2 again"),
+            ("0.2.0", &["0.1.1 0.1.1", "0.2.0 0.2.0"], "0.1.1", "declare 0.2 again"),
             ("1.0.0", &["1.0.0 0.9.0"], "0.9.0", ""),
             (
                 "0.3.0",
-                &["0.3.0 0.1.0"],
-                "0.1.0",
+                &["0.3.0 0.1.1"],
+                "0.1.1",
                 "go back one minor release at a time",
             ),
             // The way back to 0.2 has not ended.
             (
                 "0.2.0",
-                &["0.2.0 0.1.0", "0.3.0 0.1.0"],
-                "0.1.0",
+                &["0.2.0 0.1.1", "0.3.0 0.1.1"],
+                "0.1.1",
                 "VersionPending: release 0.1 is declared, and a member still runs 0.3",
             ),
         ] {
@@ -245,22 +280,22 @@ mod tests {
     fn an_image_whose_release_is_not_known_is_let_through() {
         for (served, declared) in [
             ("latest", "0.4.0"),
-            ("0.1.0", "latest"),
-            ("0.1.0", "2026-01-31"),
-            ("0.1.0", "0.4"),
-            ("0.1.0", "build.0.4.0"),
+            ("0.1.1", "latest"),
+            ("0.1.1", "2026-01-31"),
+            ("0.1.1", "0.4"),
+            ("0.1.1", "build.0.4.0"),
         ] {
-            assert_eq!(judged(served, &["0.1.0"], declared), "", "{served} to {declared}");
+            assert_eq!(judged(served, &["0.1.1"], declared), "", "{served} to {declared}");
         }
-        // The image has its own version numbers: its program reports 0.1.0.
-        assert_eq!(judged("17.2.0", &["0.1.0"], "19.0.0"), "");
+        // The image has its own version numbers: its program reports 0.1.1.
+        assert_eq!(judged("17.2.0", &["0.1.1"], "19.0.0"), "");
     }
 
     #[test]
     fn a_tag_is_found_between_the_registrys_port_and_the_digest() {
         for (reference, expected) in [
-            ("localhost/althing-node:0.1.0", Some("0.1.0")),
-            ("r:5000/n:0.1.0@sha256:aa", Some("0.1.0")),
+            ("localhost/althing-node:0.1.1", Some("0.1.1")),
+            ("r:5000/n:0.1.1@sha256:aa", Some("0.1.1")),
             ("r:5000/n", None),
             ("r/n@sha256:aa", None),
         ] {

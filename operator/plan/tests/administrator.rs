@@ -159,7 +159,7 @@ impl Administrator {
             match advice {
                 Advice::Run(command) => self.run(command),
                 Advice::Correct(correction) if corrects => self.correct(correction),
-                Advice::Correct(_) | _ => {}
+                Advice::Correct(_) => {}
             }
             assert_eq!(
                 self.world.lost_group(),
@@ -217,7 +217,6 @@ impl Administrator {
             Correction::Scheduling(member) => edit_pod(world, member, |pod| pod.pending = false),
             Correction::Process(member) => edit_pod(world, member, |pod| pod.failing = false),
             Correction::Claim(member) => edit_claim(world, ordinal(member), |claim| claim.awaits_source = false),
-            other => panic!("the administrator does not know {other:?}"),
         }
     }
 

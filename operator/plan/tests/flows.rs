@@ -1,5 +1,6 @@
 //! The main flows, as the planner explains them.
 
+use althing_admin::conditions::{MemberCondition, MemberConditionKind};
 use althing_plan::model::{Ordinal, Step};
 use althing_plan::{ConditionKind, ConditionStatus, assess, plan};
 use expect_test::expect;
@@ -566,6 +567,8 @@ fn a_member_that_rebuilds_its_state_degrades_the_cluster_and_is_left_alone() {
     let report = slot.report.as_mut().expect("it responds");
     report.ready = false;
     report.not_ready_reason = "CORRUPT: a row is missing".to_owned();
+    let condition = MemberCondition::new(MemberConditionKind::Corrupt, "a row is missing".to_owned());
+    observed.conditions.insert(Ordinal(2), vec![condition]);
     let planned = plan(&world.desired, &observed);
     assert!(planned.steps.is_empty(), "{planned:?}");
     let conditions = lines(&assess(&world.desired, &observed, &planned).conditions);

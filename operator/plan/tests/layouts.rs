@@ -1,6 +1,6 @@
 //! Requests and conditions of a layout.
 
-use althing_admin::conditions::{Conditions, KeyspaceCondition, legacy};
+use althing_admin::conditions::{Conditions, KeyspaceCondition};
 use althing_admin::retention::RetentionStatus;
 use althing_admin::{
     KeyspaceLimits, KeyspaceState, KeyspaceStatus, LayoutMember, LayoutStatus, MemberState, OperationKind,
@@ -9,8 +9,7 @@ use althing_admin::{
 use althing_crds::{ShardLayout, ShardLayoutStatus, ValidatedLayout};
 use althing_plan::layout::ownership::LayoutClaim;
 use althing_plan::layout::{
-    ClusterSeen, LayoutObserved, LayoutPlan, LayoutStep, Obstacle, Seen, assess, assess_layout, keyspace_availability,
-    plan, request, unheard,
+    ClusterSeen, LayoutObserved, LayoutPlan, LayoutStep, Obstacle, Seen, assess, availability, plan, request, unheard,
 };
 use althing_plan::{ConditionStatus, status};
 use expect_test::{Expect, expect};
@@ -151,7 +150,9 @@ fn step(plan: &LayoutPlan) -> String {
 
 fn told(desired: &ValidatedLayout, observed: &LayoutObserved, refused: Option<&Obstacle>, expected: &Expect) {
     let planned = plan(desired, observed);
-    expected.assert_eq(&lines(&assess(desired, observed, &planned, refused).conditions));
+    expected.assert_eq(&lines(
+        &assess(desired, observed, &Conditions::default(), &planned, refused).conditions,
+    ));
 }
 
 #[test]
@@ -294,10 +295,6 @@ fn what_hinders_is_told_before_anything_is_asked() {
     assert_eq!(with(&|observed| observed.cluster = None), "ClusterNotFound (stuck)");
     assert_eq!(with(&|observed| observed.layout = Seen::NoLeader), "NoLeader (waits)");
     assert_eq!(
-        with(&|observed| observed.layout = Seen::NotServed),
-        "NotSupported (stuck)"
-    );
-    assert_eq!(
         with(&|observed| {
             observed.layout = Seen::NoLeader;
             observed.cluster = observed.cluster.map(|cluster| ClusterSeen {
@@ -340,7 +337,7 @@ fn a_keyspace_that_is_being_loaded_is_not_ready_and_needs_no_step() {
     let observed = seen(vec![present], vec![]);
     let planned = plan(&desired, &observed);
     assert_eq!(step(&planned), "nothing");
-    let judged = assess(&desired, &observed, &planned, None);
+    let judged = assess(&desired, &observed, &Conditions::default(), &planned, None);
     let said: Vec<_> = judged
         .conditions
         .iter()
@@ -365,7 +362,13 @@ fn the_layout_of_a_stopped_cluster_is_as_declared() {
         stopped: true,
         ..cluster
     });
-    let judged = assess(&desired, &observed, &plan(&desired, &observed), None);
+    let judged = assess(
+        &desired,
+        &observed,
+        &Conditions::default(),
+        &plan(&desired, &observed),
+        None,
+    );
     let ready = &judged.conditions[0];
     assert_eq!(
         (ready.status, ready.reason.as_str()),
@@ -603,7 +606,14 @@ fn more_replicas_than_members_are_not_as_declared() {
 fn shards_that_no_leader_reports_do_not_serve_as_far_as_is_known() {
     let desired = layout(json!({}));
     let observed = seen(vec![keyspace(1, vec![shard(4, "", "")])], vec![]);
-    let table = assess(&desired, &observed, &plan(&desired, &observed), None).table;
+    let table = assess(
+        &desired,
+        &observed,
+        &Conditions::default(),
+        &plan(&desired, &observed),
+        None,
+    )
+    .table;
     let before = table.expect("a table").shards;
     let after = unheard(&before);
     assert_eq!(
@@ -629,7 +639,14 @@ fn a_quota_whose_forecast_varies_around_a_day_changes_the_status_once() {
                 told_hours: told,
                 ..seen(vec![filling(minutes)], vec![])
             };
-            let conditions = assess(&desired, &observed, &plan(&desired, &observed), None).conditions;
+            let conditions = assess(
+                &desired,
+                &observed,
+                &Conditions::default(),
+                &plan(&desired, &observed),
+                None,
+            )
+            .conditions;
             let tells = conditions
                 .iter()
                 .any(|one| one.message.contains("within about 24 hours"));
@@ -661,7 +678,13 @@ fn sizes_that_vary_around_a_limit_and_a_lag_that_is_noise_change_the_status_once
             ..keyspace(1, vec![busy])
         };
         let observed = seen(vec![present], vec![]);
-        let assessment = assess(&desired, &observed, &plan(&desired, &observed), None);
+        let assessment = assess(
+            &desired,
+            &observed,
+            &Conditions::default(),
+            &plan(&desired, &observed),
+            None,
+        );
         let new = status::layout(&told, &assessment, None, None, &Time(Timestamp::UNIX_EPOCH));
         writes += usize::from(new != told);
         told = new;
@@ -677,9 +700,15 @@ fn the_table_has_a_row_for_each_shard_with_names() {
     shards[0].operation = Some(5);
     shards[1].lag = Some(100_000);
     let observed = seen(vec![keyspace(3, shards)], vec![split()]);
-    let table = assess(&three, &observed, &plan(&three, &observed), None)
-        .table
-        .expect("a table");
+    let table = assess(
+        &three,
+        &observed,
+        &Conditions::default(),
+        &plan(&three, &observed),
+        None,
+    )
+    .table
+    .expect("a table");
     let rows: Vec<String> = table
         .shards
         .iter()
@@ -716,7 +745,7 @@ fn of_a_thousand_shards_those_that_need_attention_are_listed() {
         shards[lost].leader = None;
     }
     let observed = seen(vec![keyspace(1000, shards)], vec![]);
-    let table = assess(&many, &observed, &plan(&many, &observed), None)
+    let table = assess(&many, &observed, &Conditions::default(), &plan(&many, &observed), None)
         .table
         .expect("a table");
     assert_eq!(table.shards.len(), ShardLayoutStatus::MAX_SHARDS);
@@ -730,11 +759,24 @@ fn a_layout_without_the_keyspace_shows_nothing_of_it() {
     let desired = layout(json!({}));
     let mut observed = seen(vec![keyspace(1, vec![shard(4, "", "")])], vec![]);
     observed.claims.push(elder());
-    let table = assess(&desired, &observed, &plan(&desired, &observed), None).table;
+    let table = assess(
+        &desired,
+        &observed,
+        &Conditions::default(),
+        &plan(&desired, &observed),
+        None,
+    )
+    .table;
     assert_eq!(table.map(|table| table.shards.len()), Some(0));
     observed.layout = Seen::NoLeader;
     observed.claims.truncate(1);
-    let unseen = assess(&desired, &observed, &plan(&desired, &observed), None);
+    let unseen = assess(
+        &desired,
+        &observed,
+        &Conditions::default(),
+        &plan(&desired, &observed),
+        None,
+    );
     assert_eq!(unseen.table, None, "what was known stays");
 }
 
@@ -755,7 +797,10 @@ fn a_layout_is_ready_while_its_shards_change_between_their_bounds() {
             let desired = layout(json!({"minShards": min, "maxShards": 8}));
             let planned = plan(&desired, &observed);
             assert_eq!(planned.steps.is_empty(), ready);
-            assert_eq!(assess(&desired, &observed, &planned, None).is_ready(), ready);
+            assert_eq!(
+                assess(&desired, &observed, &Conditions::default(), &planned, None).is_ready(),
+                ready
+            );
         }
     }
 }
@@ -774,27 +819,15 @@ fn bounds_are_set_and_removed_but_never_sent_to_a_leader_that_would_ignore_them(
 }
 
 #[test]
-fn conditions_decide_whatever_the_sentence_and_an_older_leaders_sentence_gives_the_same() {
+fn conditions_decide_what_a_layout_reports() {
     use KeyspaceCondition::{Frozen, Loading, OverMemoryShare, OverQuota, Suspended, Unknown};
-    for (condition, sentence, reason, advises_quota, available) in [
-        (Frozen, "it is frozen for a rollback", "Frozen", false, Some(false)),
-        (Loading, "", "Loading", false, None),
-        (
-            OverQuota,
-            "it holds 9 of the 8 bytes",
-            "QuotaExceeded",
-            true,
-            Some(true),
-        ),
-        (
-            OverMemoryShare,
-            "their share of the memory",
-            "QuotaExceeded",
-            false,
-            Some(true),
-        ),
-        (Suspended, "", "Suspended", false, Some(false)),
-        (Unknown, "", "AsDeclared", false, Some(true)),
+    for (condition, reason, advises_quota, available) in [
+        (Frozen, "Frozen", false, Some(false)),
+        (Loading, "Loading", false, None),
+        (OverQuota, "QuotaExceeded", true, Some(true)),
+        (OverMemoryShare, "QuotaExceeded", false, Some(true)),
+        (Suspended, "Suspended", false, Some(false)),
+        (Unknown, "AsDeclared", false, Some(true)),
     ] {
         let present = KeyspaceStatus {
             loading: condition == Loading,
@@ -803,21 +836,13 @@ fn conditions_decide_whatever_the_sentence_and_an_older_leaders_sentence_gives_t
         };
         let mut listed = Conditions::default();
         listed.keyspaces.insert("audit".into(), vec![condition]);
-        let older = legacy::of_keyspaces(&[KeyspaceStatus {
-            message: sentence.into(),
-            ..present.clone()
-        }]);
-        assert!(
-            older == listed || [Suspended, Unknown].contains(&condition),
-            "{older:?}"
-        );
         // A replica moves meanwhile.
         let moving = OperationStatus {
             kind: OperationKind::Move,
             ..split()
         };
         let observed = seen(vec![present], vec![moving]);
-        let judged = assess_layout(&layout(json!({})), &observed, &listed, &LayoutPlan::default(), None);
+        let judged = assess(&layout(json!({})), &observed, &listed, &LayoutPlan::default(), None);
         let ready = &judged.conditions[0];
         assert_eq!(
             (ready.reason.as_str(), ready.message.contains("spec.quota")),
@@ -826,7 +851,7 @@ fn conditions_decide_whatever_the_sentence_and_an_older_leaders_sentence_gives_t
         let Seen::Layout(map) = &observed.layout else {
             unreachable!()
         };
-        let each = keyspace_availability(map, &listed, |_| true);
+        let each = availability(map, &listed, |_| true);
         assert_eq!(
             (each.get("audit").copied(), each["default"]),
             (available, true),

@@ -1,6 +1,5 @@
 //! How the planner handles failures of nodes and volumes, and mistakes of people.
 
-use althing_admin::OVERCOMMITTED_PREFIX;
 use althing_admin::conditions::{MemberCondition, MemberConditionKind};
 use althing_plan::model::{Group, Ordinal, Volume};
 use althing_plan::{ConditionKind, ConditionStatus, assess, plan, spare_for_drains};
@@ -249,8 +248,8 @@ fn the_volume_that_is_full_first_is_told_before_it_is() {
 fn quotas_that_exceed_a_volume_together_are_a_warning() {
     let mut world = World::settled(3);
     let mut observed = world.observe();
-    let slot = observed.slots.get_mut(&Ordinal(2)).expect("a member");
-    slot.report.as_mut().expect("it responds").not_ready_reason = format!("{OVERCOMMITTED_PREFIX}by 7 MiB");
+    let condition = MemberCondition::new(MemberConditionKind::QuotasOvercommitted, "by 7 MiB".to_owned());
+    observed.conditions.insert(Ordinal(2), vec![condition]);
     let judged = assess(&world.desired, &observed, &plan(&world.desired, &observed));
     let of_kind = |kind| judged.conditions.iter().find(|state| state.kind == kind).unwrap();
     let space = of_kind(ConditionKind::EnoughSpace);

@@ -28,7 +28,7 @@ pub(super) fn condition(
     now: &Time,
 ) -> Condition {
     let (status, reason, message) = match layout {
-        Seen::NoLeader | Seen::NotServed => (
+        Seen::NoLeader => (
             ConditionStatus::Unknown,
             Reason::NotObserved,
             "the cluster does not list its keyspaces now".to_owned(),

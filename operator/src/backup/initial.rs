@@ -10,14 +10,13 @@ use std::time::Duration;
 use althing_crds::names::{ANNOTATION_TENANT, DEFAULT_KEYSPACE};
 use althing_crds::{BackupCluster, RaftCluster, RaftRestore, RaftRestoreSpec, RestoreSource, ShardLayout};
 use althing_plan::Reason;
-use althing_plan::backup::run::{COMPLETE, Finalizer, is_loading};
+use althing_plan::backup::run::{COMPLETE, is_loading};
 use althing_plan::layout::{LayoutPlan, LayoutStep, Obstacle, Seen};
 use althing_plan::model::Held;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, PostParams};
 use kube::{Api, Resource, ResourceExt};
 
-use super::Run;
 use super::observe::last_trouble;
 use crate::apply::namespace_of;
 use crate::context::Context;
@@ -210,22 +209,6 @@ fn held(message: String) -> LayoutPlan {
     LayoutPlan {
         steps: Vec::new(),
         obstacle: Some(restoring(message)),
-    }
-}
-
-/// The Job of an earlier operator's rollback, which has no finalizer, drops its keyspace before it loads. The layout must not fill that
-/// gap with an open one. To be called while the keyspace is absent.
-pub(crate) fn hold_for_legacy_rollback(layout: &ShardLayout, rollbacks: &[RaftRestore], plan: &mut LayoutPlan) {
-    let runs = |one: &RaftRestore| {
-        let phase = one.status.as_ref().and_then(|status| status.phase.as_deref());
-        one.spec.keyspace == layout.spec.keyspace
-            && phase == Some(Reason::Running.word())
-            && one.finalizer() == Finalizer::Absent
-    };
-    for (step, _) in &mut plan.steps {
-        if let LayoutStep::Put(request) = step {
-            request.loading = rollbacks.iter().any(runs);
-        }
     }
 }
 

@@ -272,7 +272,7 @@ async fn reconcile_run<K: Run>(guarded: &DeserializeGuard<K>, context: &Context)
     }))
 }
 
-/// Whether the keyspace that a test names is a tenant's. Older members take any with a test's name for temporary, so a layout counts too.
+/// Whether the keyspace that a test names is a tenant's, or a layout is about to make it one.
 fn is_tenant<K: Run>(context: &Context, raw: &K, world: &ObservedRun) -> Result<bool, Error> {
     let wanted = raw.wanted();
     let layouts = context.layouts.of(&namespace_of(raw), &wanted.cluster);

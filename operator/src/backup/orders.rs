@@ -1,7 +1,6 @@
 //! Records rollbacks in the database, which alone remembers that one is spent when its object is recreated.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use althing_admin::tenants::{Order, OrderState};
 use althing_crds::{KeyspaceReplacement, RaftCluster};
@@ -9,6 +8,7 @@ use althing_plan::backup::rollback::Rollback;
 use althing_plan::backup::run::{COMPLETE, RunPlan};
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt};
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 
 use super::Run;
@@ -37,7 +37,7 @@ pub(crate) struct RecordedOrders(Mutex<BTreeMap<String, OrderReceipt>>);
 
 impl RecordedOrders {
     fn all(&self) -> MutexGuard<'_, BTreeMap<String, OrderReceipt>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn entry<K: Run>(run: &K, cluster_id: Option<&str>) -> (String, OrderReceipt) {
@@ -68,9 +68,12 @@ async fn record<K: Run>(
     id: &str,
     state: OrderState,
 ) -> Result<Order, Error> {
-    let mut order = Order::default();
-    (order.keyspace, order.id) = (raw.wanted().keyspace, id.to_owned());
-    (order.holder, order.state) = (raw.uid().unwrap_or_default(), state);
+    let order = Order {
+        keyspace: raw.wanted().keyspace,
+        id: id.to_owned(),
+        holder: raw.uid().unwrap_or_default(),
+        state,
+    };
     admin.record_order(leader, &order).await.map_err(|source| Error::Node {
         doing: format!("record order {id} for keyspace {}", order.keyspace),
         source,
@@ -121,7 +124,7 @@ pub(super) async fn record_ended<K: Run>(context: &Context, raw: &K) -> Result<b
         let admin = context.admin(&format!("{namespace}/{name}"));
         let leader = leader_url(&admin, cluster, &read(&context.client, cluster).await?).await;
         let (_, tenants) = read_tenants(&admin, leader.as_deref(), None).await;
-        if let Some((leader, tenants)) = leader.zip(tenants.filter(|tenants| tenants.is_upgraded)) {
+        if let Some((leader, tenants)) = leader.zip(tenants) {
             let is_done = raw.run_status().and_then(|status| status.phase.as_deref()) == Some(COMPLETE);
             record(
                 &admin,

@@ -251,7 +251,7 @@ fn schedule(raw: &RaftBackupSchedule, layout: &Seen) -> Schedule {
     let seconds = |seconds: i32| Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
     let keyspaces = match layout {
         Seen::Layout(map) if raw.spec.all_keyspaces => u32::try_from(map.keyspaces.len()).unwrap_or(u32::MAX).max(1),
-        Seen::Layout(_) | Seen::NoLeader | Seen::NotServed => 1,
+        Seen::Layout(_) | Seen::NoLeader => 1,
     };
     let test_every = |test: &althing_crds::RestoreTest| {
         let share = test.all_within_seconds.map(|all| seconds(all) / keyspaces);
@@ -297,7 +297,7 @@ fn with_data(cluster: &RaftCluster, layout: &Seen, raw: &RaftBackupSchedule, is_
             is_loading(&map.keyspaces, &raw.spec.keyspace)
                 || (restores && is_loading(&map.keyspaces, names::DEFAULT_KEYSPACE))
         }
-        Seen::NoLeader | Seen::NotServed => restores && is_new,
+        Seen::NoLeader => restores && is_new,
     };
     seen
 }

@@ -1,7 +1,6 @@
 //! The restorable window and the backup health of each tenant. Schedules find them out, and layouts show them.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use althing_admin::KeyspaceStatus;
@@ -9,6 +8,7 @@ use althing_crds::{RaftBackup, RestorableWindow, TenantBackup};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::coverage::covers;
 use super::observe::{KeyspaceProgress, last_trouble};
@@ -58,12 +58,12 @@ pub(super) fn judge(keyspace: &KeyspaceStatus, backups: &[RaftBackup], followers
     }
     let until = ends.into_iter().max();
     let from = starts.into_iter().min().max(pruned.map(|(_, from)| from));
-    let mut judged = TenantBackup::default();
-    judged.failure = failures
-        .into_iter()
-        .find_map(|(ended, why)| (ended.is_none() || ended > until).then_some(why));
-    judged.restorable = until.map(|until| RestorableWindow { from, until });
-    judged
+    TenantBackup {
+        failure: failures
+            .into_iter()
+            .find_map(|(ended, why)| (ended.is_none() || ended > until).then_some(why)),
+        restorable: until.map(|until| RestorableWindow { from, until }),
+    }
 }
 
 /// By the UIDs of tenants.
@@ -86,7 +86,7 @@ impl TenantBackups {
     }
 
     fn clusters(&self) -> MutexGuard<'_, Clusters> {
-        self.clusters.lock().unwrap_or_else(PoisonError::into_inner)
+        self.clusters.lock()
     }
 
     pub(super) fn set(&self, namespace: &str, cluster: &str, schedule: &str, judged: Judged) {

@@ -21,35 +21,16 @@ pub(super) fn settings(cluster: &ValidatedCluster) -> String {
     let write = "invariant: writing to a string does not fail";
     let mut text = String::from("log_format = \"json\"\n");
     for (name, value) in cluster.auto_compaction.iter().flat_map(AutoCompaction::settings) {
-        writeln!(text, "{name} = {}", quoted(&value)).expect(write);
+        writeln!(text, "{name} = {}", toml::Value::from(value)).expect(write);
     }
     for (name, value) in cluster.limits.settings() {
         writeln!(text, "{name} = {value}").expect(write);
     }
     if let Some(otlp) = &cluster.telemetry.otlp {
-        writeln!(text, "otlp_endpoint = {}", quoted(&otlp.endpoint)).expect(write);
+        writeln!(text, "otlp_endpoint = {}", toml::Value::from(otlp.endpoint.as_str())).expect(write);
         writeln!(text, "trace_sample_ratio = {:?}", cluster.telemetry.sample_ratio).expect(write);
     }
     text
-}
-
-/// A TOML basic string (TOML 1.0, section "String"): quotes, backslashes and control characters are escaped.
-fn quoted(text: &str) -> String {
-    let mut quoted = String::from("\"");
-    for character in text.chars() {
-        match character {
-            '"' | '\\' => {
-                quoted.push('\\');
-                quoted.push(character);
-            }
-            control if control.is_control() => {
-                write!(quoted, "\\u{:04X}", u32::from(control)).expect("invariant: writing to a string does not fail");
-            }
-            plain => quoted.push(plain),
-        }
-    }
-    quoted.push('"');
-    quoted
 }
 
 #[cfg(test)]
@@ -109,6 +90,10 @@ mod tests {
 
     #[test]
     fn an_endpoint_cannot_break_out_of_its_string() {
-        assert_eq!(super::quoted("http://x\"\n\\"), r#""http://x\"\u000A\\""#);
+        let endpoint = "http://x\"\n\\";
+        let mut odd = cluster();
+        odd.telemetry.otlp = Some(serde_json::from_value(json!({"endpoint": endpoint})).unwrap());
+        let read: toml::Table = super::settings(&odd).parse().unwrap();
+        assert_eq!(read["otlp_endpoint"].as_str(), Some(endpoint));
     }
 }

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use althing_crds::ValidatedLayout;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::migration::MigrationQueue;
 use super::snapshot::SnapshotSlot;
@@ -81,7 +82,7 @@ pub(crate) struct LayoutCache {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 impl LayoutCache {

@@ -167,10 +167,11 @@ mod tests {
             let (mut list, mut tenant) = (TenantList::default(), TenantInfo::default());
             (tenant.uid, tenant.phase) = (uid.to_owned(), phase);
             list.tenants.push(tenant);
-            list.departures.extend(departure.map(|(phase, to)| {
-                let mut left = Departure::default();
-                (left.uid, left.phase, left.to_name) = (uid.to_owned(), phase, to.to_owned());
-                left
+            list.departures.extend(departure.map(|(phase, to)| Departure {
+                uid: uid.to_owned(),
+                phase,
+                to_name: to.to_owned(),
+                ..Departure::default()
             }));
             assert_eq!(has_tenant(&list, "u", "source"), is_rival, "{list:?}");
         }

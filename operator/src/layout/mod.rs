@@ -48,7 +48,7 @@ use self::snapshot::ClusterSnapshot;
 use self::status::{invalid, unobserved};
 use self::withdrawal::DeletedLayout;
 use crate::apply::namespace_of;
-use crate::backup::initial::{hold_for_legacy_rollback, restore_layout};
+use crate::backup::initial::restore_layout;
 use crate::certificates::{self, KeyspaceCredentials};
 use crate::context::Context;
 use crate::error::Error;
@@ -227,7 +227,7 @@ async fn run_stages(
     if let Some(error) = mistake.filter(|_| !turn.layout.deleting) {
         let planned = plan(&turn.layout, &turn.observed);
         let assessment = LayoutAssessment {
-            table: assess(&turn.layout, &turn.observed, &planned, None).table,
+            table: assess(&turn.layout, &turn.observed, &turn.snapshot.conditions, &planned, None).table,
             ..invalid(&format!(
                 "{error}. Until that is corrected, the keyspace keeps its settings"
             ))
@@ -476,8 +476,7 @@ impl<'a> LayoutTurn<'a> {
         let obstacle = planned.obstacle.as_ref();
         let is_blocked = refused.is_some() || obstacle.is_some();
         let has_put_access = is_blocked && has_chosen && self.put_access_alone(record, is_cached).await?;
-        let is_held =
-            obstacle.is_some_and(|one| Reason::includes(&[Reason::Paused, Reason::UpgradePending], one.reason));
+        let is_held = obstacle.is_some_and(|one| one.reason == Reason::Paused);
         if self.layout.deleting && !is_held && refused.is_none() {
             // It gets no status: it is gone, or waits for its keyspace or another finalizer.
             return Ok(if has_steps || obstacle.is_some() {
@@ -532,10 +531,6 @@ impl<'a> LayoutTurn<'a> {
         let (context, raw, snapshot) = (self.context, &self.raw, &self.snapshot);
         let mut planned = plan(&self.layout, &self.observed);
         if self.is_in_charge() && planned.obstacle.is_none() && self.keyspace().is_none() {
-            let rollbacks = snapshot
-                .rollbacks(context, &namespace_of(raw), &self.layout.cluster)
-                .await?;
-            hold_for_legacy_rollback(raw, rollbacks, &mut planned);
             // Clients that come early must not find it empty.
             if let [(LayoutStep::Put(request), _)] = &mut planned.steps[..] {
                 let open = migration::open_migrations(context, &namespace_of(raw), &self.layout.name).await?;

@@ -1,7 +1,6 @@
 //! A layout follows its tenant to another cluster: first its Service, which clients wait for, then its Secret, then its status. It is
 //! a part of the layout's own reconciliation, so that no other points the Service back.
 
-use std::sync::PoisonError;
 use std::time::Instant;
 
 use althing_admin::migration::{Departure, DeparturePhase};
@@ -87,11 +86,7 @@ pub(super) async fn follow(
     let mut new = old.clone();
     (new.moved_to, new.revocation) = (Some(to.to_owned()), None);
     turn::write_status(context, raw, Unseen::Overwrite, &old, &new, |status| &status.conditions).await?;
-    shared
-        .ports
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .remove(&raw.name_any());
+    shared.ports.lock().remove(&raw.name_any());
     let subject = format!("keyspace {keyspace}");
     events::layout(
         context,

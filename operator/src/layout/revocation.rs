@@ -11,7 +11,6 @@ use futures::future::join_all;
 
 use super::LayoutTurn;
 use super::cache::LayoutRecord;
-use crate::admin::AdminError;
 use crate::certificates::authority_digests;
 use crate::error::Error;
 use crate::observe::{meta_index, recorded_id};
@@ -34,10 +33,12 @@ impl LayoutTurn<'_> {
                 doing: format!("revoke a CA of keyspace {}", self.layout.keyspace),
                 source,
             })?;
-            let mut revocation = Revocation::default();
-            revocation.cluster_id.clone_from(&self.snapshot.tenants.cluster);
-            revocation.map_version = self.snapshot.tenants.version.cast_signed();
-            revocation.meta_index = meta_index(&status).cast_signed();
+            let revocation = Revocation {
+                cluster_id: self.snapshot.tenants.cluster.clone(),
+                map_version: self.snapshot.tenants.version.cast_signed(),
+                meta_index: meta_index(&status).cast_signed(),
+                ..Revocation::default()
+            };
             self.status.revocation = Some(revocation);
         }
         (self.status.client_cas, self.status.admits_cluster_clients) = (present, admits);
@@ -82,8 +83,7 @@ impl LayoutTurn<'_> {
         let this = Some((cluster.to_owned(), version));
         let mut is_committed = revocation.applied || record.committed_revocation == this;
         if let Some(leader) = snapshot.listeners.leader.as_ref().filter(|_| !is_committed)
-// Members without this path do not serve without the meta group.
-&& let Ok(()) | Err(AdminError::Strange { status: 404, .. }) = snapshot.admin.revoke(leader, &layout.keyspace, version).await
+            && snapshot.admin.revoke(leader, &layout.keyspace, version).await.is_ok()
         {
             (is_committed, record.committed_revocation) = (true, this);
         }

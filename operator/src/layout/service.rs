@@ -1,7 +1,6 @@
 //! The Service of a keyspace, and the port of the members that it leads to.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::PoisonError;
 
 use althing_crds::{ValidatedCluster, names};
 use althing_plan::Reason;
@@ -81,7 +80,7 @@ impl SharedRecord {
         layouts: &BTreeMap<String, DeclaredLayout>,
         services: &BTreeMap<String, KeyspaceService>,
     ) -> Option<u16> {
-        let mut assigned = self.ports.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut assigned = self.ports.lock();
         let earlier = assigned
             .remove(layout)
             .or(earlier)

@@ -7,16 +7,14 @@ use std::time::{Duration, Instant};
 use althing_admin::conditions::Conditions;
 use althing_admin::tenants::TenantList;
 use althing_admin::{LayoutMember, LayoutStatus, MemberState};
-use althing_crds::{RaftCluster, RaftRestore, ValidatedCluster, names};
+use althing_crds::{RaftCluster, ValidatedCluster, names};
 use althing_plan::layout::{ClusterSeen, Seen};
 use althing_plan::model::Ordinal;
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::ListParams;
-use kube::core::DeserializeGuard;
 use kube::{Api, Resource};
-use tokio::sync::{Mutex, OnceCell};
+use tokio::sync::Mutex;
 
-use crate::admin::{AdminClient, AdminError};
+use crate::admin::AdminClient;
 use crate::context::Context;
 use crate::error::Error;
 use crate::installation::is_anothers;
@@ -53,7 +51,6 @@ pub(super) struct ClusterSnapshot {
     members: BTreeMap<String, usize>,
     /// The ports of all keyspaces, and of deleted tenants.
     pub(super) ports: BTreeSet<u16>,
-    rollbacks: OnceCell<Vec<RaftRestore>>,
 }
 
 /// The newest snapshot of a cluster. Layouts that ask while one is made wait for it.
@@ -125,10 +122,15 @@ impl ClusterSnapshot {
             None => Listeners::default(),
         };
         let (map, tenants) = read_tenants(&admin, listeners.leader.as_deref(), None).await;
-        let tenants = tenants.unwrap_or_default();
-        let conditions = match (&map, &listeners.leader) {
-            (Seen::Layout(map), Some(url)) => admin.keyspace_conditions(url, map).await,
-            (Seen::Layout(_) | Seen::NoLeader | Seen::NotServed, Some(_) | None) => Conditions::default(),
+        let conditions = async {
+            admin
+                .keyspace_conditions(tenants.as_ref().and(listeners.leader.as_deref())?)
+                .await
+        }
+        .await;
+        let (map, (tenants, conditions)) = match tenants.zip(conditions) {
+            Some(listed) => (map, listed),
+            None => (Seen::NoLeader, Default::default()),
         };
         let (mut keyspaces, mut members, mut ports) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
         if let Seen::Layout(map) = &map {
@@ -156,7 +158,6 @@ impl ClusterSnapshot {
             keyspaces,
             members,
             ports,
-            rollbacks: OnceCell::new(),
         })
     }
 
@@ -192,24 +193,6 @@ impl ClusterSnapshot {
                 .collect(),
         })
     }
-
-    /// The cluster's restores that replace a keyspace. They are listed after the map was read, so one that has dropped its keyspace
-    /// is among them.
-    pub(super) async fn rollbacks(
-        &self,
-        context: &Context,
-        namespace: &str,
-        cluster: &str,
-    ) -> Result<&[RaftRestore], Error> {
-        let list = async || {
-            let restores: Api<DeserializeGuard<RaftRestore>> = Api::namespaced(context.client.clone(), namespace);
-            let listed = restores.list(&ListParams::default()).await;
-            let listed = listed.map_err(Error::kube("list each RaftRestore"))?.items.into_iter();
-            let is_rollback = |one: &RaftRestore| one.spec.replace.is_some() && one.spec.cluster_ref.name == cluster;
-            Ok::<_, Error>(listed.filter_map(|one| one.0.ok()).filter(is_rollback).collect())
-        };
-        self.rollbacks.get_or_try_init(list).await.map(Vec::as_slice)
-    }
 }
 
 /// The part of a cluster's state that its keyspaces depend on.
@@ -229,10 +212,10 @@ pub(crate) async fn read_tenants(
     orders_of: Option<&str>,
 ) -> (Seen, Option<TenantList>) {
     let seen = shard_map(admin, leader).await;
-    let (Seen::Layout(map), Some(url)) = (&seen, leader) else {
+    let (Seen::Layout(_), Some(url)) = (&seen, leader) else {
         return (seen, None);
     };
-    match admin.tenants(url, map, orders_of).await {
+    match admin.tenants(url, orders_of).await {
         Some(tenants) => (seen, Some(tenants)),
         None => (Seen::NoLeader, None),
     }
@@ -245,9 +228,7 @@ async fn shard_map(admin: &AdminClient, leader: Option<&str>) -> Seen {
     };
     match admin.layout(url).await {
         Ok(layout) => Seen::Layout(layout),
-        // A member without this path knows no reason for the refusal either.
-        Err(AdminError::Strange { status: 404, .. }) => Seen::NotServed,
-        Err(error @ (AdminError::Silent { .. } | AdminError::Refused { .. } | AdminError::Strange { .. })) => {
+        Err(error) => {
             tracing::info!(%error, "cannot read the shard map from the leader");
             Seen::NoLeader
         }

@@ -2,7 +2,7 @@
 
 use althing_crds::ShardLayout;
 use althing_plan::grace::ConditionHistory;
-use althing_plan::layout::{LayoutAssessment, LayoutPlan, Obstacle, Seen, assess_layout, changes};
+use althing_plan::layout::{LayoutAssessment, LayoutPlan, Obstacle, Seen, assess, changes};
 use althing_plan::{ConditionKind, ConditionState, ConditionStatus, Reason, status};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -67,7 +67,7 @@ impl LayoutTurn<'_> {
         missing: Option<&Obstacle>,
     ) -> LayoutAssessment {
         let (layout, observed, listed) = (&self.layout, &self.observed, &self.snapshot.conditions);
-        let mut assessment = assess_layout(layout, observed, listed, planned, refused);
+        let mut assessment = assess(layout, observed, listed, planned, refused);
         let lacks_leader = assessment
             .conditions
             .iter()
@@ -84,7 +84,7 @@ impl LayoutTurn<'_> {
         if assessment.is_ready()
             && let Some(obstacle) = self.unserved().as_ref().or(missing)
         {
-            assessment = assess_layout(layout, observed, listed, &LayoutPlan::default(), Some(obstacle));
+            assessment = assess(layout, observed, listed, &LayoutPlan::default(), Some(obstacle));
         }
         let history = ConditionHistory {
             conditions: self.raw.status.as_ref().map_or(&[], |status| &status.conditions),

@@ -1,8 +1,9 @@
 //! Two series for each keyspace of a cluster, whatever the number of its members.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 
@@ -57,7 +58,7 @@ impl KeyspaceMetrics {
     }
 
     pub(crate) fn set_available(&self, namespace: &str, cluster: &str, availability: &KeyspaceAvailability) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         let key = format!("{namespace}/{cluster}");
         let mut names = known.remove(&key).unwrap_or_default();
         let labels = |keyspace: &String| labels(namespace, cluster, keyspace);

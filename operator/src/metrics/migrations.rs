@@ -1,9 +1,10 @@
 //! Two series for each migration.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use althing_crds::KeyspaceMigrationStatus;
+use parking_lot::Mutex;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 
@@ -28,10 +29,7 @@ impl MigrationMetrics {
 
     /// `None`: it is gone.
     pub(crate) fn set(&self, namespace: &str, migration: &str, status: Option<&KeyspaceMigrationStatus>) {
-        let (mut known, key) = (
-            self.known.lock().unwrap_or_else(PoisonError::into_inner),
-            format!("{namespace}/{migration}"),
-        );
+        let (mut known, key) = (self.known.lock(), format!("{namespace}/{migration}"));
         if let Some(before) = known.remove(&key) {
             self.bytes.remove(&before);
             self.lag.remove(&before);

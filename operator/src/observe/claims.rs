@@ -40,12 +40,14 @@ pub(super) fn unbound(claim: &PersistentVolumeClaim, declared: &str, is_unschedu
     if phase != Some(PHASE_PENDING) || annotations.contains_key(BIND_COMPLETED) {
         return None;
     }
-    let mut unbound = UnboundClaim::default();
-    unbound.class.clone_from(&spec.storage_class_name);
-    unbound.has_source = spec.volume_name.as_ref().is_some_and(|name| !name.is_empty())
-        || spec.selector.is_some()
-        || spec.data_source.is_some()
-        || spec.data_source_ref.is_some();
+    let mut unbound = UnboundClaim {
+        class: spec.storage_class_name.clone(),
+        has_source: spec.volume_name.as_ref().is_some_and(|name| !name.is_empty())
+            || spec.selector.is_some()
+            || spec.data_source.is_some()
+            || spec.data_source_ref.is_some(),
+        ..UnboundClaim::default()
+    };
     let made_for = annotations.get(names::ANNOTATION_DECLARED_STORAGE);
     unbound.is_outdated = made_for.map_or(is_unschedulable, |made_for| made_for != declared);
     Some(unbound)

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use althing_admin::NodeStatus;
-use althing_admin::conditions::{Conditions, MemberCondition};
+use althing_admin::conditions::MemberCondition;
 use althing_admin::tenants::TenantList;
 use althing_admin::withdrawal::WithdrawalPhase;
 use althing_crds::{KeyspaceSummary, RaftCluster, names};
 use althing_plan::backup::run::is_loading;
-use althing_plan::layout::{keyspace_availability, keyspaces};
+use althing_plan::layout::{availability, keyspaces};
 use althing_plan::model::{Consensus, Group, MemberId, Ordinal, Place, Report};
 use althing_plan::view;
 use futures::future::join_all;
@@ -261,10 +261,10 @@ pub(crate) async fn ask(admin: &AdminClient, cluster: &RaftCluster, pods: &BTree
         (Some(_) | None, Some(_) | None) => None,
     };
     let (listed, mut tenants) = match (&layout, leader.and_then(|(ordinal, _)| url_of(ordinal))) {
-        (Some(layout), Some(url)) => {
-            futures::join!(admin.keyspace_conditions(url, layout), admin.tenants(url, layout, None))
+        (Some(_), Some(url)) => {
+            futures::join!(admin.keyspace_conditions(url), admin.tenants(url, None))
         }
-        (Some(_) | None, Some(_) | None) => (Conditions::default(), None),
+        (Some(_) | None, Some(_) | None) => (None, None),
     };
     if let Some(tenants) = &mut tenants {
         tenants.version = 0;
@@ -286,14 +286,14 @@ pub(crate) async fn ask(admin: &AdminClient, cluster: &RaftCluster, pods: &BTree
             .filter(|keyspace| keyspace.loading)
             .map(|keyspace| keyspace.name.clone())
             .collect(),
-        available: layout.as_ref().map(|layout| {
+        available: layout.as_ref().zip(listed).map(|(layout, listed)| {
             let presumed = layout
                 .members
                 .iter()
                 .filter(|member| doubt.is_some() && unanswered.contains(&member.name));
             let answered = statuses.values().map(|status| status.member_id.as_str());
             let up: BTreeSet<&str> = answered.chain(presumed.map(|member| member.id.as_str())).collect();
-            keyspace_availability(layout, &listed, |id| up.contains(id))
+            availability(layout, &listed, |id| up.contains(id))
         }),
         doubt,
         groups: view::groups(statuses.values()),

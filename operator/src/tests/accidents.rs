@@ -46,7 +46,7 @@ async fn tenants_are_not_refused_when_another_source_of_certificates_is_declared
         wait_for_clients(&harness);
         harness.reconcile(false).await.expect("a reconciliation");
         meet(&harness, 91, Some(&tenant)).await;
-        let members = harness.members.0.lock().expect("not poisoned").files.clone();
+        let members = harness.members.0.lock().files.clone();
         if members.values().all(|files| files["tls.crt"] == provided["tls.crt"]) {
             return;
         }

@@ -3,12 +3,13 @@
 //! applies. Deletion respects preconditions, and deletes pods and claims in two steps. Tests can have requests refused.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::http::{Request, Response};
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use kube::client::Body;
+use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 
 use super::refusals::{Refusals, refuse};
@@ -59,12 +60,7 @@ impl ApiServer {
                         .get("content-type")
                         .is_some_and(|kind| kind == "application/merge-patch+json");
                     let method = if merges { "MERGE" } else { parts.method.as_str() };
-                    let (status, answer) = server.0.lock().expect("no panic while it is held").serve(
-                        method,
-                        parts.uri.path(),
-                        &query,
-                        &body,
-                    );
+                    let (status, answer) = server.0.lock().serve(method, parts.uri.path(), &query, &body);
                     let bytes = serde_json::to_vec(&answer).expect("JSON");
                     Ok::<_, std::convert::Infallible>(
                         Response::builder()

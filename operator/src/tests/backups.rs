@@ -49,7 +49,7 @@ pub(super) fn phase(harness: &Harness, resource: &str, name: &str) -> Value {
 }
 
 fn requests(harness: &Harness) -> u64 {
-    harness.server.0.lock().expect("not poisoned").requests
+    harness.server.0.lock().requests
 }
 
 #[tokio::test]
@@ -102,7 +102,7 @@ async fn a_backup_that_fails_tells_what_the_program_said() {
     end(&harness, "now-backup", "Failed", "there is no bucket backups");
     harness.reconcile_run::<RaftBackup>("raftbackups", "now").await.unwrap();
     assert_eq!(phase(&harness, "raftbackups", "now"), "Failed");
-    let server = harness.server.0.lock().expect("not poisoned");
+    let server = harness.server.0.lock();
     assert!(server.warnings.iter().any(|note| note.contains("no bucket backups")));
 }
 
@@ -261,7 +261,7 @@ async fn a_keyspace_is_closed_before_the_job_that_restores_it() {
         .await
         .unwrap();
     let is_loading = |harness: &Harness| {
-        let group = harness.members.0.lock().expect("not poisoned");
+        let group = harness.members.0.lock();
         group.layout.keyspaces["default"].request.loading
     };
     assert!(is_loading(&harness));
@@ -301,7 +301,7 @@ pub(super) fn finalizers(harness: &Harness, restore: &str) -> Value {
 }
 
 pub(super) fn keyspaces(harness: &Harness) -> Vec<String> {
-    let group = harness.members.0.lock().expect("not poisoned");
+    let group = harness.members.0.lock();
     group.layout.keyspaces.keys().cloned().collect()
 }
 
@@ -341,11 +341,11 @@ async fn a_test_waits_until_the_members_have_room_for_a_copy() {
     let test = json!({"test": true, "keyspace": "restore-test-daily", "savedKeyspace": "default"});
     declare(&harness, "raftrestores", "RaftRestore", "try", test);
     // The saved keyspace has 5000 bytes.
-    harness.members.0.lock().expect("not poisoned").free_bytes = 9_999;
+    harness.members.0.lock().free_bytes = 9_999;
     reconcile_restore(&mut harness, "try", 2).await;
     assert!(degraded(&harness, "raftrestores", "try").contains("NoRoom"));
     assert_eq!(harness.names("jobs"), Vec::<String>::new());
-    harness.members.0.lock().expect("not poisoned").free_bytes = 10_000;
+    harness.members.0.lock().free_bytes = 10_000;
     reconcile_restore(&mut harness, "try", 3).await;
     assert_eq!(harness.names("jobs"), ["try-restore"]);
 }
@@ -377,12 +377,11 @@ async fn a_schedule_makes_a_full_backup_and_then_follows_and_tests_it() {
 
 #[tokio::test]
 async fn a_test_never_drops_a_tenant_that_has_its_name() {
-    for (net, are_old) in [(191, false), (192, true)] {
+    for (net, has_layout) in [(191, false), (192, true)] {
         let mut harness = settled(net).await;
-        harness.group().rows.are_old = are_old;
         harness.declare("real", 0, json!({"keyspace": "restore-test-daily"}));
         harness.settle_layout("real").await;
-        if !are_old {
+        if !has_layout {
             harness.remove("shardlayouts", "real");
         }
         declare(

@@ -53,7 +53,7 @@ fn uids(harness: &Harness) -> Vec<Value> {
 async fn reconcile_and_check(harness: &mut Harness, is_blind: bool, seed: u8) {
     harness.kubelet();
     let (serving, pods) = {
-        let group = harness.members.0.lock().unwrap();
+        let group = harness.members.0.lock();
         let running = group.running.iter();
         let serving = running.filter(|(_, id)| group.leader.is_some() && group.voters.contains(*id));
         let names: Vec<Value> = serving.map(|(ordinal, _)| json!(format!("orders-{ordinal}"))).collect();
@@ -149,7 +149,7 @@ async fn random_mistakes_and_lost_pods_end_at_full_strength_with_a_true_status()
         }
         correct(&harness);
         harness.settle().await;
-        assert_eq!(harness.members.0.lock().unwrap().bootstraps, 1);
+        assert_eq!(harness.members.0.lock().bootstraps, 1);
     }
 }
 
@@ -186,7 +186,7 @@ async fn a_full_quota_of_pods_stops_no_rollout() {
     let mut harness = Harness::new(152, spec(3)).await;
     harness.settle().await;
     let before = uids(&harness);
-    harness.server.0.lock().unwrap().refusals.quota = Some(("pods", 3));
+    harness.server.0.lock().refusals.quota = Some(("pods", 3));
     set(&harness, "restartedAt", json!("now"));
     harness.settle().await;
     assert!(uids(&harness).iter().all(|uid| !before.contains(uid)));
@@ -222,14 +222,14 @@ async fn an_image_that_cannot_read_the_volumes_costs_one_restart() {
 #[tokio::test]
 async fn a_member_that_has_migrated_its_volume_is_not_taken_back_during_the_upgrade() {
     let mut harness = Harness::new(155, spec(3)).await;
-    harness.members.0.lock().unwrap().oldest_reader = Some("0.1.0".into());
-    harness.members.0.lock().unwrap().migrating_version = Some("0.1.1".into());
+    harness.members.0.lock().oldest_reader = Some("0.1.1".into());
+    harness.members.0.lock().migrating_version = Some("0.1.2".into());
     harness.settle().await;
-    set(&harness, "version", json!("0.1.1"));
+    set(&harness, "version", json!("0.1.2"));
     harness.reconcile_times(3).await;
     let canary = harness.object("pods", "orders-2");
-    assert_eq!(harness.status()["image"], "localhost/althing-node:0.1.1");
-    set(&harness, "version", json!("0.1.0"));
+    assert_eq!(harness.status()["image"], "localhost/althing-node:0.1.2");
+    set(&harness, "version", json!("0.1.1"));
     harness.reconcile_times(10).await;
     assert_eq!(harness.condition("Ready"), ("False".into(), "VersionRefused".into()));
     assert_eq!(harness.object("pods", "orders-2"), canary);
@@ -246,7 +246,7 @@ async fn an_invalid_layout_is_observed_and_can_be_deleted() {
         json!({"keyspace": "blue", "quota": "1Gi", "deletionPolicy": "Delete"}),
     );
     harness.settle_layout("blue").await;
-    let puts = harness.members.0.lock().unwrap().layout.puts;
+    let puts = harness.members.0.lock().layout.puts;
     harness.edit("shardlayouts", "blue", |raw| raw["spec"]["quota"] = json!("2e9"));
     harness.reconcile_layout("blue").await.unwrap();
     assert_eq!(
@@ -257,7 +257,7 @@ async fn an_invalid_layout_is_observed_and_can_be_deleted() {
         harness.object("shardlayouts", "blue")["status"]["shards"][0]["state"],
         "Serving"
     );
-    assert_eq!(harness.members.0.lock().unwrap().layout.puts, puts);
+    assert_eq!(harness.members.0.lock().layout.puts, puts);
     harness.delete("shardlayouts", "blue");
     harness.reconcile_layout("blue").await.unwrap();
     assert!(harness.names("shardlayouts").is_empty());

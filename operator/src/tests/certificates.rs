@@ -15,7 +15,7 @@ pub(super) const TURNS: usize = 80;
 pub(super) async fn cluster(net: u8, tls: Value) -> Harness {
     Harness::new(
         net,
-        json!({"members": 3, "version": "0.1.0", "storage": {"size": "1Gi"}, "tls": tls}),
+        json!({"members": 3, "version": "0.1.1", "storage": {"size": "1Gi"}, "tls": tls}),
     )
     .await
 }
@@ -36,7 +36,7 @@ pub(super) fn message(harness: &Harness, kind: &str) -> String {
 
 /// Every member calls every member, and so does a client with these files.
 pub(super) async fn meet(harness: &Harness, net: u8, other: Option<&Files>) {
-    let members = harness.members.0.lock().expect("not poisoned").files.clone();
+    let members = harness.members.0.lock().files.clone();
     for (at, files) in members.values().chain(other).enumerate() {
         let caller = caller(files);
         for ordinal in members.keys() {
@@ -62,7 +62,7 @@ pub(super) async fn rotate(harness: &mut Harness, net: u8, is_wanted: impl Fn(&H
         harness.reconcile(false).await.expect("a reconciliation");
         let files = clients.is_object().then(|| entries(&clients));
         meet(harness, net, files.as_ref()).await;
-        let members = harness.members.0.lock().expect("not poisoned").files.clone();
+        let members = harness.members.0.lock().files.clone();
         if members.values().all(|files| is_wanted(harness, &files["ca.crt"])) {
             return;
         }
@@ -108,7 +108,7 @@ async fn a_new_cluster_gets_certificates_and_an_authority_follows_another_while_
     assert_eq!(pods(&harness), pods_before, "no pod was replaced");
     let after = entries(&harness.object("secrets", "orders-client"));
     assert!(after["tls.crt"] != before["tls.crt"] && after["ca.crt"] != before["ca.crt"]);
-    let told = harness.server.0.lock().expect("not poisoned").notes.join("\n");
+    let told = harness.server.0.lock().notes.join("\n");
     assert!(!told.contains("PRIVATE KEY") && !message(&harness, "CertificatesValid").contains("PRIVATE KEY"));
 }
 
@@ -200,7 +200,7 @@ async fn the_authorities_of_a_keyspaces_own_clients_follow_their_secret_and_thei
         harness.foreign("secrets", secret);
         harness.settle_layout("blue").await;
         let issuers = entries(&harness.object("secrets", "blue-keyspace"))["issuers.crt"].clone();
-        let members = harness.members.0.lock().expect("not poisoned");
+        let members = harness.members.0.lock();
         let given = members.layout.keyspaces["blue"].request.client_authorities.clone();
         assert_eq!(
             given.map(String::into_bytes),
@@ -285,7 +285,7 @@ async fn when_the_operator_signs_again_clients_have_their_files_before_members_s
         harness.reconcile(false).await.expect("a reconciliation");
     }
     let provided = entries(&json!({"data": provided}));
-    let members = harness.members.0.lock().expect("not poisoned").files.clone();
+    let members = harness.members.0.lock().files.clone();
     assert!(members.values().all(|files| files["tls.crt"] == provided["tls.crt"]));
     let told = message(&harness, "CertificatesValid");
     assert!(told.contains("clients have until"), "{told}");

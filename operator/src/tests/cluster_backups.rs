@@ -8,7 +8,7 @@ use super::backups::{declare, degraded, end, keyspaces, phase, reconcile_restore
 use super::harness::Harness;
 
 fn change(harness: &Harness, keyspace: &str, change: impl FnOnce(&mut KeyspaceRequest)) {
-    let mut group = harness.members.0.lock().expect("not poisoned");
+    let mut group = harness.members.0.lock();
     change(&mut group.layout.keyspaces.get_mut(keyspace).expect("a keyspace").request);
 }
 

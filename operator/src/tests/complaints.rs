@@ -243,7 +243,7 @@ async fn trouble_that_changes_no_kubernetes_object_is_told_also_while_paused() {
         // From now on the operator looks from memory, and plans only if members answer otherwise.
         harness.reconcile_times(4).await;
         for (full, available) in [(true, "False"), (false, "True")] {
-            harness.members.0.lock().expect("not poisoned").full = full;
+            harness.members.0.lock().full = full;
             harness.reconcile_times(2).await;
             assert_eq!(harness.condition("Available").0, available, "paused: {paused}");
         }
@@ -263,7 +263,7 @@ async fn each_member_is_shown_with_its_own_id_and_health_and_a_dead_one_is_damag
     let status = harness.status();
     let members = status["members"].as_array().expect("members");
     assert_eq!(members.len(), 3);
-    let group = harness.members.0.lock().expect("not poisoned");
+    let group = harness.members.0.lock();
     for member in members {
         let id = member["memberId"].as_str().expect("an id");
         assert_eq!(member["name"], group.names[id].0);

@@ -79,7 +79,7 @@ async fn a_member_that_the_service_does_not_list_does_not_serve() {
 async fn a_lost_pod_starts_as_declared_if_the_pod_that_has_served_is_refused() {
     let mut harness = Harness::new(122, spec(3)).await;
     harness.settle().await;
-    harness.server.0.lock().unwrap().refusals.needs_priority = true;
+    harness.server.0.lock().refusals.needs_priority = true;
     harness.delete("pods", "orders-1");
     harness.reconcile_times(4).await;
     assert_eq!(harness.condition("Ready").1, "StepFailed");

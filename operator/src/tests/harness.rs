@@ -31,7 +31,7 @@ const PATIENCE: usize = 120;
 
 /// The spec of a small cluster.
 pub(super) fn spec(members: u32) -> Value {
-    json!({"members": members, "version": "0.1.0", "storage": {"size": "1Gi"}})
+    json!({"members": members, "version": "0.1.1", "storage": {"size": "1Gi"}})
 }
 
 pub(super) struct Harness {
@@ -68,7 +68,7 @@ impl Harness {
         let raw = json!({"apiVersion": "althing.dev/v1alpha1", "kind": "RaftCluster",
             "metadata": {"name": "orders", "namespace": "shop", "uid": "u-0", "generation": 1, "resourceVersion": "0"}, "spec": spec});
         let key = ("raftclusters".to_owned(), "shop".to_owned(), "orders".to_owned());
-        server.0.lock().expect("not poisoned").objects.insert(key, raw);
+        server.0.lock().objects.insert(key, raw);
         let mut harness = Self {
             context: context(&server, &[]),
             server,
@@ -104,7 +104,7 @@ impl Harness {
 
     /// Starts the operator anew: it remembers nothing.
     pub(super) fn restart(&mut self) {
-        self.server.0.lock().expect("not poisoned").dead = false;
+        self.server.0.lock().dead = false;
         self.context = context(&self.server, &[]);
     }
 
@@ -126,7 +126,7 @@ impl Harness {
 
     /// Reports the changes since the last reconciliation, as the watches do.
     fn watch(&mut self, context: &Context) {
-        let objects = self.server.0.lock().expect("not poisoned").objects.clone();
+        let objects = self.server.0.lock().objects.clone();
         for context in [context, &self.context] {
             context.layout_cache.expire_snapshots();
             list(&context.layouts, "shardlayouts", &objects);
@@ -168,7 +168,7 @@ impl Harness {
     /// Deletes an object that nothing keeps.
     pub(super) fn remove(&self, resource: &str, name: &str) {
         let key = (resource.to_owned(), "shop".to_owned(), name.to_owned());
-        self.server.0.lock().expect("not poisoned").objects.remove(&key);
+        self.server.0.lock().objects.remove(&key);
     }
 
     /// As Velero does: with another UID, and without status and owners.
@@ -183,7 +183,7 @@ impl Harness {
 
     /// Deletes the Services and Secrets whose owners are all gone.
     pub(super) fn collect_garbage(&self) {
-        let objects = &mut self.server.0.lock().expect("not poisoned").objects;
+        let objects = &mut self.server.0.lock().objects;
         let uids: Vec<Value> = objects
             .values()
             .map(|object| object["metadata"]["uid"].clone())
@@ -196,8 +196,8 @@ impl Harness {
         });
     }
 
-    pub(super) fn group(&self) -> std::sync::MutexGuard<'_, super::members::Group> {
-        self.members.0.lock().expect("not poisoned")
+    pub(super) fn group(&self) -> parking_lot::MutexGuard<'_, super::members::Group> {
+        self.members.0.lock()
     }
 
     /// Lets an hour pass in which the clusters' certificates were awaited.
@@ -210,18 +210,12 @@ impl Harness {
 
     /// Refuses such requests from now on.
     pub(super) fn refuse(&self, refusal: Refusal) {
-        self.server
-            .0
-            .lock()
-            .expect("not poisoned")
-            .refusals
-            .requests
-            .push(refusal);
+        self.server.0.lock().refusals.requests.push(refusal);
     }
 
     /// Refuses no request any more.
     pub(super) fn allow(&self) {
-        self.server.0.lock().expect("not poisoned").refusals = Refusals::default();
+        self.server.0.lock().refusals = Refusals::default();
     }
 
     /// Creates an object of another owner in the cluster's namespace.
@@ -230,7 +224,7 @@ impl Harness {
         object["metadata"]["uid"] = json!(format!("u-foreign-{name}"));
         object["metadata"]["resourceVersion"] = json!("1");
         let key = (resource.to_owned(), "shop".to_owned(), name);
-        self.server.0.lock().expect("not poisoned").objects.insert(key, object);
+        self.server.0.lock().objects.insert(key, object);
     }
 
     /// Declares a layout of the cluster.
@@ -241,7 +235,7 @@ impl Harness {
             "creationTimestamp": format!("2026-01-01T00:00:{second:02}Z")
         }, "spec": spec});
         let key = ("shardlayouts".to_owned(), "shop".to_owned(), name.to_owned());
-        self.server.0.lock().expect("not poisoned").objects.insert(key, raw);
+        self.server.0.lock().objects.insert(key, raw);
     }
 
     /// Reconciles a layout once. Time passes for the members.
@@ -257,7 +251,7 @@ impl Harness {
 
     /// Reconciles a layout while the snapshot of the last reconciliation is still in use.
     pub(super) async fn reconcile_layout_at_once(&self, name: &str) {
-        let objects = self.server.0.lock().expect("not poisoned").objects.clone();
+        let objects = self.server.0.lock().objects.clone();
         list(&self.context.layouts, "shardlayouts", &objects);
         let raw: ShardLayout = serde_json::from_value(self.object("shardlayouts", name)).expect("a ShardLayout");
         let outcome = crate::layout::reconcile(Arc::new(DeserializeGuard(Ok(raw))), Arc::clone(&self.context)).await;
@@ -345,7 +339,7 @@ impl Harness {
     }
 
     pub(super) fn cluster(&self) -> Option<RaftCluster> {
-        let server = self.server.0.lock().expect("not poisoned");
+        let server = self.server.0.lock();
         server
             .get("raftclusters", "orders")
             .cloned()
@@ -353,13 +347,7 @@ impl Harness {
     }
 
     pub(super) fn object(&self, resource: &str, name: &str) -> Value {
-        self.server
-            .0
-            .lock()
-            .expect("not poisoned")
-            .get(resource, name)
-            .cloned()
-            .unwrap_or(Value::Null)
+        self.server.0.lock().get(resource, name).cloned().unwrap_or(Value::Null)
     }
 
     pub(super) fn status(&self) -> Value {
@@ -372,17 +360,11 @@ impl Harness {
     }
 
     pub(super) fn names(&self, resource: &str) -> Vec<String> {
-        self.server
-            .0
-            .lock()
-            .expect("not poisoned")
-            .names(resource)
-            .into_iter()
-            .collect()
+        self.server.0.lock().names(resource).into_iter().collect()
     }
 
     pub(super) fn edit(&self, resource: &str, name: &str, change: impl FnOnce(&mut Value)) {
-        self.server.0.lock().expect("not poisoned").edit(resource, name, change);
+        self.server.0.lock().edit(resource, name, change);
     }
 
     /// `kubectl delete --wait=false`.
@@ -393,7 +375,7 @@ impl Harness {
     }
 
     pub(super) fn voters(&self) -> usize {
-        self.members.0.lock().expect("not poisoned").voters.len()
+        self.members.0.lock().voters.len()
     }
 
     /// The image of each member, in the order of the pods' names.
@@ -404,8 +386,8 @@ impl Harness {
 
     /// Finishes deletions, binds claims and starts pods.
     pub(super) fn kubelet(&mut self) {
-        let mut server = self.server.0.lock().expect("not poisoned");
-        let mut group = self.members.0.lock().expect("not poisoned");
+        let mut server = self.server.0.lock();
+        let mut group = self.members.0.lock();
         let lost = |object: &Value| {
             object["metadata"]["uid"]
                 .as_str()

@@ -23,7 +23,7 @@ pub(super) async fn apply(harness: &mut Harness, name: &str, mut spec: Value) ->
         spec["service"] = json!({});
     }
     harness.declare(name, 0, spec);
-    let uid = format!("l-{}", harness.server.0.lock().unwrap().requests);
+    let uid = format!("l-{}", harness.server.0.lock().requests);
     harness.edit("shardlayouts", name, |raw| raw["metadata"]["uid"] = json!(uid));
     rounds(harness, 6).await;
     harness.layout_condition(name, "Ready").1
@@ -211,26 +211,6 @@ async fn a_layout_that_outlives_its_cluster_neither_opens_nor_deletes_an_earlier
 }
 
 #[tokio::test]
-async fn older_members_drop_no_keyspace_that_has_a_grace_period() {
-    let mut harness = cluster(185, 1).await;
-    harness.group().rows.are_old = true;
-    for (name, grace) in [("blue", 600), ("green", 0)] {
-        apply(
-            &mut harness,
-            name,
-            json!({"deletionPolicy": "Delete", "deletionGraceSeconds": grace}),
-        )
-        .await;
-        delete(&mut harness, name).await;
-    }
-    assert_eq!(harness.layout_condition("blue", "Ready").1, "UpgradePending");
-    assert_eq!(keyspaces(&harness), ["blue", "default"]);
-    harness.group().rows.are_old = false;
-    rounds(&mut harness, 2).await;
-    assert!(harness.names("shardlayouts").is_empty() && harness.group().rows.deleted.contains_key("blue"));
-}
-
-#[tokio::test]
 async fn a_deleted_layout_stays_while_holders_that_are_cut_off_may_serve_its_tenant() {
     let mut harness = cluster(197, 3).await;
     apply(
@@ -262,20 +242,6 @@ async fn a_layout_that_waits_for_the_port_of_a_deleted_tenant_does_not_keep_that
     )
     .await;
     assert_eq!(apply(&mut harness, "blue", spec).await, "AsDeclared");
-}
-
-#[tokio::test]
-async fn a_restored_tenant_keeps_its_uid_and_certificate_under_a_leader_that_knows_no_uids() {
-    const UID: &str = "0123456789abcdef-7";
-    let mut harness = cluster(249, 1).await;
-    apply(&mut harness, "blue", json!({"port": 2479})).await;
-    harness.group().layout.keyspaces.get_mut("blue").unwrap().uid = Some(UID.into());
-    apply(&mut harness, "blue", json!({"port": 2479, "tenantUID": UID})).await;
-    let before = way_in(&harness, "blue");
-    harness.group().rows.are_old = true;
-    rounds(&mut harness, 4).await;
-    assert_ready(&harness, "blue");
-    assert_eq!((way_in(&harness, "blue"), uid(&harness, "blue")), (before, json!(UID)));
 }
 
 #[tokio::test]
@@ -332,22 +298,6 @@ async fn the_consent_of_a_namespace_does_not_pass_to_the_next_tenant_of_a_name()
     harness.edit("secrets", "etcd", |raw| raw["metadata"]["annotations"] = consent);
     rounds(&mut harness, 3).await;
     assert_ready(&harness, "blue");
-}
-
-#[tokio::test]
-async fn an_older_leader_is_not_asked_to_drop_what_may_be_a_tenant_in_its_grace_period() {
-    let mut harness = cluster(253, 1).await;
-    apply(
-        &mut harness,
-        "blue",
-        json!({"deletionPolicy": "Delete", "deletionGraceSeconds": 0}),
-    )
-    .await;
-    harness.group().rows.are_old = true;
-    harness.group().rows.message = "it is frozen for a rollback, and refuses writes".into();
-    delete(&mut harness, "blue").await;
-    assert_eq!(harness.layout_condition("blue", "Ready").1, "UpgradePending");
-    assert_eq!(keyspaces(&harness), ["blue", "default"]);
 }
 
 #[tokio::test]

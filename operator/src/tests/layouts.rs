@@ -11,12 +11,12 @@ fn shards(harness: &Harness, layout: &str) -> usize {
 }
 
 fn events(harness: &Harness, reason: &str) -> usize {
-    let server = harness.server.0.lock().expect("not poisoned");
+    let server = harness.server.0.lock();
     server.events.iter().filter(|event| *event == reason).count()
 }
 
 fn puts(harness: &Harness) -> u32 {
-    harness.members.0.lock().expect("not poisoned").layout.puts
+    harness.members.0.lock().layout.puts
 }
 
 #[tokio::test]
@@ -68,14 +68,11 @@ async fn a_settled_layout_is_neither_asked_for_nor_written_again() {
     );
     harness.settle_layout("orders").await;
     harness.reconcile_layout("orders").await.expect("a reconciliation");
-    let (writes, asked) = (harness.server.0.lock().expect("not poisoned").writes, puts(&harness));
+    let (writes, asked) = (harness.server.0.lock().writes, puts(&harness));
     for _ in 0..3 {
         harness.reconcile_layout("orders").await.expect("a reconciliation");
     }
-    assert_eq!(
-        (harness.server.0.lock().expect("not poisoned").writes, puts(&harness)),
-        (writes, asked)
-    );
+    assert_eq!((harness.server.0.lock().writes, puts(&harness)), (writes, asked));
 }
 
 #[tokio::test]
@@ -187,7 +184,7 @@ async fn a_deleted_layout_drops_its_keyspace_only_if_it_says_so() {
     }
     harness.reconcile(false).await.expect("a reconciliation");
     assert_eq!(harness.names("shardlayouts"), Vec::<String>::new());
-    let group = harness.members.0.lock().expect("not poisoned");
+    let group = harness.members.0.lock();
     let keyspaces: Vec<&String> = group.layout.keyspaces.keys().collect();
     assert_eq!(keyspaces, ["default", "kept"]);
 }

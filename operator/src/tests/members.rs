@@ -2,7 +2,7 @@
 //! member's identity belongs to its volume claim, so a new claim is a new member.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use althing_admin::recovery::RecoveryRequest;
 use althing_admin::withdrawal::{self, WithdrawalOrder, WithdrawalPhase};
@@ -15,6 +15,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post, put};
 use axum::{Json, Router};
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 
 use super::shards::{self, Layout};
@@ -174,7 +175,7 @@ pub(super) fn done() -> Answer {
 }
 
 async fn status(State(here): State<Here>) -> Answer {
-    let mut group = here.members.0.lock().expect("no panic while it is held");
+    let mut group = here.members.0.lock();
     group.pass_time();
     let id = group.running.get(&here.ordinal).cloned();
     let id = id.ok_or_else(|| refuse(StatusCode::SERVICE_UNAVAILABLE, ProblemReason::Unavailable))?;
@@ -228,7 +229,7 @@ async fn status(State(here): State<Here>) -> Answer {
 }
 
 async fn withdraw(State(here): State<Here>, Json(order): Json<WithdrawalOrder>) -> Answer {
-    let mut group = here.members.0.lock().expect("no panic while it is held");
+    let mut group = here.members.0.lock();
     if group.running.get(&here.ordinal) != Some(&order.member_id) {
         return Err(refuse(StatusCode::CONFLICT, ProblemReason::Conflict));
     }
@@ -242,17 +243,12 @@ async fn withdraw(State(here): State<Here>, Json(order): Json<WithdrawalOrder>) 
 }
 
 async fn end_withdrawal(State(here): State<Here>) -> Answer {
-    here.members
-        .0
-        .lock()
-        .expect("no panic while it is held")
-        .withdrawals
-        .remove(&here.ordinal);
+    here.members.0.lock().withdrawals.remove(&here.ordinal);
     done()
 }
 
 async fn list(State(here): State<Here>) -> Answer {
-    let group = here.members.0.lock().expect("no panic while it is held");
+    let group = here.members.0.lock();
     let members = group
         .names
         .iter()
@@ -272,7 +268,7 @@ async fn list(State(here): State<Here>) -> Answer {
 }
 
 async fn bootstrap(State(here): State<Here>, Json(request): Json<BootstrapRequest>) -> Answer {
-    let mut group = here.members.0.lock().expect("no panic while it is held");
+    let mut group = here.members.0.lock();
     let id = group
         .running
         .get(&here.ordinal)
@@ -297,7 +293,7 @@ async fn recover(Json(_): Json<RecoveryRequest>) -> Answer {
 }
 
 async fn add(State(here): State<Here>, Json(request): Json<AddLearnerRequest>) -> Answer {
-    let mut group = here.members.0.lock().expect("no panic while it is held");
+    let mut group = here.members.0.lock();
     let group = group.at_leader(here.ordinal, request.expected_config_index)?;
     group
         .names
@@ -308,7 +304,7 @@ async fn add(State(here): State<Here>, Json(request): Json<AddLearnerRequest>) -
 }
 
 async fn promote(State(here): State<Here>, Path(id): Path<String>, Json(guard): Json<ConfigGuard>) -> Answer {
-    let mut group = here.members.0.lock().expect("no panic while it is held");
+    let mut group = here.members.0.lock();
     let group = group.at_leader(here.ordinal, guard.expected_config_index)?;
     if !group.learners.remove(&id) {
         return Err(refuse(StatusCode::NOT_FOUND, ProblemReason::NotFound));
@@ -319,7 +315,7 @@ async fn promote(State(here): State<Here>, Path(id): Path<String>, Json(guard): 
 }
 
 async fn remove(State(here): State<Here>, Path(id): Path<String>, Query(guard): Query<Guard>) -> Answer {
-    let mut group = here.members.0.lock().expect("no panic while it is held");
+    let mut group = here.members.0.lock();
     assert!(guard.expected_config_index.is_some(), "removal is always guarded");
     let group = group.at_leader(here.ordinal, guard.expected_config_index)?;
     assert_ne!(
@@ -344,7 +340,7 @@ async fn transfer(
     Json(request): Json<TransferLeaderRequest>,
 ) -> Answer {
     assert_eq!(shard, 0, "the operator moves the members' group only");
-    let mut group = here.members.0.lock().expect("no panic while it is held");
+    let mut group = here.members.0.lock();
     let group = group.at_leader(here.ordinal, None)?;
     group.leader = request.to;
     done()

@@ -7,7 +7,7 @@ use super::harness::Harness;
 use crate::build::fixtures::raw;
 
 fn spec() -> Value {
-    json!({"members": 1, "version": "0.1.0", "storage": {"size": "1Gi"}, "tls": {"mode": "Auto"}})
+    json!({"members": 1, "version": "0.1.1", "storage": {"size": "1Gi"}, "tls": {"mode": "Auto"}})
 }
 
 #[tokio::test]

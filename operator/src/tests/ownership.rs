@@ -5,11 +5,11 @@ use serde_json::{Value, json};
 use super::harness::{self, Harness};
 
 fn spec(deleted: &str) -> Value {
-    json!({"members": 3, "version": "0.1.0", "storage": {"size": "1Gi"}, "volumeRetention": {"whenDeleted": deleted}})
+    json!({"members": 3, "version": "0.1.1", "storage": {"size": "1Gi"}, "volumeRetention": {"whenDeleted": deleted}})
 }
 
 fn writes(harness: &Harness) -> u64 {
-    harness.server.0.lock().expect("not poisoned").writes
+    harness.server.0.lock().writes
 }
 
 #[tokio::test]
@@ -75,13 +75,7 @@ async fn a_service_of_another_application_stays_as_it_is_and_the_cluster_says_so
         assert_eq!(harness.names(kind), Vec::<String>::new(), "nothing is made beside it");
     }
     // After the application is gone, the cluster is created.
-    harness
-        .server
-        .0
-        .lock()
-        .expect("not poisoned")
-        .objects
-        .retain(|key, _| key.0 != "services");
+    harness.server.0.lock().objects.retain(|key, _| key.0 != "services");
     harness.settle().await;
 }
 
@@ -116,13 +110,7 @@ async fn a_second_installation_leaves_the_cluster_alone_until_the_first_is_gone(
     harness.settle().await;
     let lease = json!({"metadata": {"name": "althing-operator"}, "spec": {"holderIdentity": "pod-1"}});
     let key = ("leases".to_owned(), "default".to_owned(), "althing-operator".to_owned());
-    harness
-        .server
-        .0
-        .lock()
-        .expect("not poisoned")
-        .objects
-        .insert(key.clone(), lease);
+    harness.server.0.lock().objects.insert(key.clone(), lease);
     // An object has changed, so the first installation reads all objects again.
     harness.reconcile(false).await.expect("a reconciliation");
     let second = harness.installation(&["--lease-name=second", "--node-image=elsewhere/node"]);
@@ -136,7 +124,7 @@ async fn a_second_installation_leaves_the_cluster_alone_until_the_first_is_gone(
     }
     assert_eq!((writes(&harness), harness.object("pods", "orders-0")), (before, pods));
     // The Lease of the first installation is gone, so the second takes over.
-    harness.server.0.lock().expect("not poisoned").objects.remove(&key);
+    harness.server.0.lock().objects.remove(&key);
     harness.reconcile_object(second).await.expect("a reconciliation");
     let annotations = harness.object("raftclusters", "orders")["metadata"]["annotations"].clone();
     assert_eq!(annotations["althing.dev/operator"], "default/second");

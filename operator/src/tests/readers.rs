@@ -19,7 +19,7 @@ fn key() -> (String, String, String) {
 async fn kept(harness: &mut Harness) -> Value {
     readers::keep(&harness.context, None).await;
     harness.settle().await;
-    let secret = harness.server.0.lock().expect("not poisoned").objects[&key()].clone();
+    let secret = harness.server.0.lock().objects[&key()].clone();
     let (reader, members) = (entries(&secret), entries(&harness.object("secrets", "orders-members")));
     assert!(!reader["ca.crt"].is_empty() && members["reader-ca.crt"] == reader["ca.crt"]);
     assert!(members["ca.crt"] == entries(&harness.object("secrets", "orders-ca"))["tls.crt"]);
@@ -37,6 +37,6 @@ async fn the_readers_certificate_stays_until_its_secret_is_deleted() {
     harness.restart();
     assert!(kept(&mut harness).await == first);
 
-    harness.server.0.lock().expect("not poisoned").objects.remove(&key());
+    harness.server.0.lock().objects.remove(&key());
     assert!(entries(&kept(&mut harness).await)["ca.crt"] != entries(&first)["ca.crt"]);
 }

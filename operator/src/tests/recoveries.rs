@@ -103,7 +103,7 @@ async fn lost_members_that_return_with_a_leader_cost_the_recovered_cluster_no_vo
     let before = volume(&harness);
     {
         // Only orders-2 is of the recorded cluster, and the two others have never heard of it.
-        let mut group = harness.members.0.lock().unwrap();
+        let mut group = harness.members.0.lock();
         let joined = group.running[&2].clone();
         group.voters.remove(&joined);
         group.names.remove(&joined);

@@ -34,7 +34,7 @@ async fn a_version_that_skips_releases_changes_no_pod_and_lost_pods_come_back_as
     harness.delete("pods", "orders-1");
     harness.reconcile_times(10).await;
     assert_ne!(pods(&harness), before);
-    assert_eq!(harness.images(), [image("0.1.0"), image("0.1.0"), image("0.1.0")]);
+    assert_eq!(harness.images(), [image("0.1.1"), image("0.1.1"), image("0.1.1")]);
     assert_eq!(harness.status()["readyMembers"], 3);
 
     declare(&harness, "0.2.0");
@@ -48,26 +48,26 @@ async fn members_go_back_to_a_release_that_reads_what_they_have_written() {
     harness.settle().await;
     declare(&harness, "0.2.0");
     harness.settle().await;
-    declare(&harness, "0.1.0");
+    declare(&harness, "0.1.1");
     harness.reconcile_times(10).await;
     assert_eq!(harness.condition("Ready"), ("False".into(), "VersionRefused".into()));
     assert_eq!(harness.images(), [image("0.2.0"), image("0.2.0"), image("0.2.0")]);
-    harness.members.0.lock().expect("not poisoned").oldest_reader = Some("0.1.0".to_owned());
+    harness.members.0.lock().oldest_reader = Some("0.1.1".to_owned());
     harness.settle().await;
-    assert_eq!(harness.images(), [image("0.1.0"), image("0.1.0"), image("0.1.0")]);
+    assert_eq!(harness.images(), [image("0.1.1"), image("0.1.1"), image("0.1.1")]);
 }
 
-/// An upgrade to 0.2.0, which 0.1.0 cannot read, at the moment when its first member has served. The leader still has
-/// 0.1.0.
+/// An upgrade to 0.2.0, which 0.1.1 cannot read, at the moment when its first member has served. The leader still has
+/// 0.1.1.
 async fn half_upgraded(net: u8) -> Harness {
     let mut harness = Harness::new(net, spec(3)).await;
     harness.settle().await;
-    harness.members.0.lock().expect("not poisoned").oldest_reader = Some("0.2.0".to_owned());
+    harness.members.0.lock().oldest_reader = Some("0.2.0".to_owned());
     declare(&harness, "0.2.0");
     for _ in 0..20 {
         harness.reconcile_times(1).await;
         if harness.status()["image"] == json!(image("0.2.0")) {
-            assert!(harness.images().contains(&image("0.1.0")));
+            assert!(harness.images().contains(&image("0.1.1")));
             return harness;
         }
     }
@@ -77,10 +77,10 @@ async fn half_upgraded(net: u8) -> Harness {
 #[tokio::test]
 async fn a_refused_way_back_does_not_finish_the_upgrade() {
     let mut harness = half_upgraded(171).await;
-    declare(&harness, "0.1.0");
+    declare(&harness, "0.1.1");
     harness.reconcile_times(20).await;
     assert_eq!(harness.condition("Ready"), ("False".into(), "VersionRefused".into()));
-    assert!(harness.images().contains(&image("0.1.0")), "{:?}", harness.images());
+    assert!(harness.images().contains(&image("0.1.1")), "{:?}", harness.images());
     assert_eq!(harness.status()["readyMembers"], 3);
     declare(&harness, "0.2.0");
     harness.settle().await;
@@ -112,7 +112,7 @@ async fn a_version_without_an_image_stops_one_member_and_lost_pods_come_back_as_
     assert_eq!((tries(&harness), &harness.status()["readyMembers"]), (1, &json!(2)));
     for pod in harness.names("pods") {
         let before = harness.object("pods", &pod);
-        if before["spec"]["containers"][0]["image"] == json!(image("0.1.0")) {
+        if before["spec"]["containers"][0]["image"] == json!(image("0.1.1")) {
             harness.delete("pods", &pod);
             harness.reconcile_times(10).await;
             assert_ne!(
@@ -153,7 +153,7 @@ async fn a_mistake_in_the_pod_template_stops_one_member_and_lost_pods_come_back_
         assert!(!selects(&harness, pod), "{pod}");
         assert_eq!(harness.status()["readyMembers"], 2, "{pod}");
     }
-    let before = harness.images().into_iter().filter(|found| *found == image("0.1.0"));
+    let before = harness.images().into_iter().filter(|found| *found == image("0.1.1"));
     assert_eq!(before.count(), 2);
 
     harness.edit("raftclusters", "orders", |raw| raw["spec"]["podTemplate"] = json!({}));
@@ -168,7 +168,7 @@ async fn the_only_member_comes_back_with_the_image_that_it_ran() {
     declare(&harness, "0.2.0");
     harness.settle().await;
     // It has served with 0.2, so its volume may contain what 0.1 cannot read.
-    declare(&harness, "0.1.0");
+    declare(&harness, "0.1.1");
     harness.delete("pods", "orders-0");
     harness.reconcile_times(10).await;
     assert_eq!(harness.images(), [image("0.2.0")]);
@@ -186,8 +186,8 @@ async fn a_release_that_never_served_can_be_taken_back() {
     declare(&harness, "0.2.0");
     harness.reconcile_times(10).await;
     assert_eq!(harness.images(), [image("0.2.0")]);
-    declare(&harness, "0.1.0");
+    declare(&harness, "0.1.1");
     harness.unschedulable = false;
     harness.settle().await;
-    assert_eq!(harness.images(), [image("0.1.0")]);
+    assert_eq!(harness.images(), [image("0.1.1")]);
 }

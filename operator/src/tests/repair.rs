@@ -16,7 +16,7 @@ fn declare(harness: &Harness, field: &str, value: Value) {
 }
 
 fn warnings(harness: &Harness) -> Vec<String> {
-    harness.server.0.lock().expect("not poisoned").warnings.clone()
+    harness.server.0.lock().warnings.clone()
 }
 
 #[tokio::test]
@@ -55,7 +55,7 @@ async fn a_quota_that_stops_growth_does_not_stop_repair() {
     let mut harness = Harness::new(41, spec(3)).await;
     harness.settle().await;
     let before = harness.status()["members"][1]["memberId"].clone();
-    harness.server.0.lock().expect("not poisoned").refusals.quota = Some(("persistentvolumeclaims", 3));
+    harness.server.0.lock().refusals.quota = Some(("persistentvolumeclaims", 3));
     declare(&harness, "/members", json!(5));
     harness.reconcile_times(5).await;
     harness.delete("persistentvolumeclaims", "data-orders-1");
@@ -65,7 +65,7 @@ async fn a_quota_that_stops_growth_does_not_stop_repair() {
     assert_ne!(member["memberId"], before);
     assert_eq!((&member["ready"], harness.voters()), (&json!(true), 3));
     assert!(warnings(&harness).iter().any(|note| note.contains("exceeded quota")));
-    harness.server.0.lock().expect("not poisoned").refusals.quota = None;
+    harness.server.0.lock().refusals.quota = None;
     harness.settle().await;
     assert_eq!(harness.voters(), 5);
 }
@@ -206,7 +206,7 @@ async fn where_volumes_are_kept_stand_ins_leave_none_behind() {
 
 /// The number of shards of which a majority of replicas runs.
 fn healthy_shards(harness: &Harness) -> (usize, usize) {
-    let group = harness.members.0.lock().expect("not poisoned");
+    let group = harness.members.0.lock();
     let shards: Vec<_> = group
         .layout
         .keyspaces

@@ -9,14 +9,14 @@ use super::refusals::Refusal;
 const LOOK: u32 = 10;
 
 fn requests(harness: &Harness) -> u64 {
-    harness.server.0.lock().expect("not poisoned").requests
+    harness.server.0.lock().requests
 }
 
 #[tokio::test]
 async fn a_settled_cluster_with_a_layout_costs_less_than_a_request_in_twenty_seconds() {
     let mut harness = Harness::new(
         60,
-        json!({"members": 3, "version": "0.1.0", "storage": {"size": "1Gi"}, "tls": {"mode": "Auto"}}),
+        json!({"members": 3, "version": "0.1.1", "storage": {"size": "1Gi"}, "tls": {"mode": "Auto"}}),
     )
     .await;
     harness.settle().await;
@@ -72,7 +72,7 @@ async fn a_member_that_cannot_start_for_days_costs_no_requests() {
 async fn a_certificate_that_is_refused_for_days_costs_hardly_any_requests() {
     let mut harness = Harness::new(
         64,
-        json!({"members": 3, "version": "0.1.0", "storage": {"size": "1Gi"}, "tls": {"mode": "Auto"}}),
+        json!({"members": 3, "version": "0.1.1", "storage": {"size": "1Gi"}, "tls": {"mode": "Auto"}}),
     )
     .await;
     harness.settle().await;

@@ -89,7 +89,7 @@ async fn a_member_that_is_cut_off_is_told_for_as_long_as_it_lags() {
     rounds(&mut harness, 1).await;
     assert_eq!(told(&harness).len(), 1);
 
-    harness.group().rows.are_old = true;
+    harness.group().rows.takes_no_revocation = true;
     rounds(&mut harness, 1).await;
     assert_eq!(harness.layout_condition("blue", "Ready").1, "RevocationPending");
     harness.group().rows = Default::default();

@@ -177,21 +177,14 @@ async fn deleting_a_rollback_cancels_it_and_never_waits_for_its_cluster() {
 }
 
 #[tokio::test]
-async fn new_rollbacks_wait_for_an_upgrade_and_earlier_ones_stay_spent_through_it() {
+async fn rollbacks_whose_cluster_has_no_record_of_them_stay_spent() {
     let mut harness = with_blue(179).await;
-    harness.group().rows.are_old = true;
-    for (name, ended) in [("done", "Complete"), ("failed", "Failed")] {
+    for (name, ended, state) in [("done", "Complete", Done), ("failed", "Failed", Failed)] {
         order(&harness, name, "blue", json!({}));
         harness.edit("raftrestores", name, |raw| raw["status"] = json!({"phase": ended}));
-        assert_eq!(settle(&mut harness, name).await.1, None);
-    }
-    assert_spent(&mut harness, "failed").await;
-    order(&harness, "new", "blue", json!({}));
-    assert_eq!(settle(&mut harness, "new").await, (json!("Waiting"), None));
-    harness.group().rows.are_old = false;
-    for (name, state) in [("done", Done), ("failed", Failed), ("new", Open)] {
         assert_eq!(settle(&mut harness, name).await.1, Some(state));
     }
+    assert_spent(&mut harness, "failed").await;
     // From Git, without annotations.
     order(&harness, "done", "blue", json!({}));
     assert_spent(&mut harness, "done").await;

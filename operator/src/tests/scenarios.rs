@@ -53,7 +53,7 @@ async fn a_cluster_is_made_grows_and_shrinks_and_leaves_nothing_behind() {
         Vec::<String>::new(),
         "a single member never blocks a drain"
     );
-    assert_eq!(harness.members.0.lock().expect("not poisoned").bootstraps, 1);
+    assert_eq!(harness.members.0.lock().bootstraps, 1);
 }
 
 #[tokio::test]
@@ -61,11 +61,11 @@ async fn a_settled_cluster_is_not_written_to() {
     let mut harness = Harness::new(2, spec(3)).await;
     harness.settle().await;
     harness.reconcile(false).await.expect("a reconciliation");
-    let writes = harness.server.0.lock().expect("not poisoned").writes;
+    let writes = harness.server.0.lock().writes;
     for _ in 0..3 {
         harness.reconcile(false).await.expect("a reconciliation");
     }
-    assert_eq!(harness.server.0.lock().expect("not poisoned").writes, writes);
+    assert_eq!(harness.server.0.lock().writes, writes);
 }
 
 #[tokio::test]
@@ -78,7 +78,7 @@ async fn the_operator_may_die_at_any_write_and_the_next_one_carries_on() {
         scale(&harness, members);
         {
             // At each of the first eight writes: once before the write succeeds, and once after it.
-            let mut server = harness.server.0.lock().expect("not poisoned");
+            let mut server = harness.server.0.lock();
             let at = server.writes + 1 + u64::try_from(round % 8).expect("small");
             server.dies_at = Some((at, (round / 8) % 2 == 1));
         }
@@ -90,12 +90,12 @@ async fn the_operator_may_die_at_any_write_and_the_next_one_carries_on() {
         harness.settle().await;
         assert_eq!(harness.voters(), usize::try_from(members).expect("small"));
     }
-    let deaths = harness.server.0.lock().expect("not poisoned").deaths;
+    let deaths = harness.server.0.lock().deaths;
     assert_eq!(
         deaths, 24,
         "every round has a death, or this test tests less than it says"
     );
-    assert_eq!(harness.members.0.lock().expect("not poisoned").bootstraps, 1);
+    assert_eq!(harness.members.0.lock().bootstraps, 1);
 }
 
 #[tokio::test]
@@ -127,8 +127,8 @@ async fn a_repeated_step_is_told_with_its_present_reason() {
         raw["spec"]["restartedAt"] = json!("2026-01-31T12:00:00Z")
     });
     harness.settle().await;
-    let server = harness.server.0.lock().expect("not poisoned");
-    let restarted = "the declaration of orders-1 has changed (spec.restartedAt; version 0.1.0)";
+    let server = harness.server.0.lock();
+    let restarted = "the declaration of orders-1 has changed (spec.restartedAt; version 0.1.1)";
     for reason in ["spec.members is 0", restarted] {
         let told = |note: &String| note.starts_with("stop orders-1") && note.contains(reason);
         assert!(server.notes.iter().any(told), "{reason}: {:#?}", server.notes);
@@ -162,15 +162,7 @@ async fn pods_that_no_node_takes_are_told_in_conditions_and_events() {
         message.contains("Unschedulable") && message.contains("0/3 nodes are available"),
         "{message}"
     );
-    assert!(
-        harness
-            .server
-            .0
-            .lock()
-            .expect("not poisoned")
-            .events
-            .contains(&"MemberPending".to_owned())
-    );
+    assert!(harness.server.0.lock().events.contains(&"MemberPending".to_owned()));
     harness.unschedulable = false;
     harness.reconcile(false).await.ok();
     harness.settle().await;
@@ -203,7 +195,7 @@ async fn a_cluster_that_is_declared_again_takes_its_retained_volumes_over() {
             .collect::<Vec<_>>()
     };
     assert_eq!(ids(&harness.status()["members"]), ids(&members));
-    assert_eq!(harness.members.0.lock().expect("not poisoned").bootstraps, 1);
+    assert_eq!(harness.members.0.lock().bootstraps, 1);
 }
 
 #[tokio::test]

@@ -283,7 +283,7 @@ impl Group {
                 ..RetentionStatus::default()
             }),
             shards: shards.collect(),
-            message: self.rows.message.clone(),
+            message: String::new(),
         }
     }
 
@@ -318,7 +318,7 @@ pub(super) fn routes() -> Router<Here> {
 }
 
 async fn layout(State(here): State<Here>) -> Answer {
-    let mut group = here.members.0.lock().expect("no panic while it is held");
+    let mut group = here.members.0.lock();
     group.pass_time();
     Ok(Json(LayoutStatus {
         version: group.layout.version,
@@ -341,7 +341,7 @@ async fn ask(
     Query(query): Query<KeyspaceQuery>,
     Json(request): Json<KeyspaceRequest>,
 ) -> Answer {
-    let mut group = here.members.0.lock().expect("no panic while it is held");
+    let mut group = here.members.0.lock();
     let group = group.at_leader(here.ordinal, None)?;
     if request.quota_bytes == Some(13) {
         return Err(refuse(StatusCode::BAD_REQUEST, ProblemReason::Invalid));
@@ -370,7 +370,7 @@ async fn ask(
 }
 
 async fn end(State(here): State<Here>, Path(name): Path<String>) -> Answer {
-    let mut group = here.members.0.lock().expect("no panic while it is held");
+    let mut group = here.members.0.lock();
     let group = group.at_leader(here.ordinal, None)?;
     assert_ne!(name, "default", "the default keyspace is never dropped");
     group.layout.keyspaces.remove(&name);
@@ -378,19 +378,19 @@ async fn end(State(here): State<Here>, Path(name): Path<String>) -> Answer {
 }
 
 async fn drain(State(here): State<Here>, Path(id): Path<String>) -> Answer {
-    let mut group = here.members.0.lock().expect("no panic while it is held");
+    let mut group = here.members.0.lock();
     group.at_leader(here.ordinal, None)?.layout.draining.insert(id);
     done()
 }
 
 async fn undrain(State(here): State<Here>, Path(id): Path<String>) -> Answer {
-    let mut group = here.members.0.lock().expect("no panic while it is held");
+    let mut group = here.members.0.lock();
     group.at_leader(here.ordinal, None)?.layout.draining.remove(&id);
     done()
 }
 
 async fn label(State(here): State<Here>, Path(id): Path<String>, Json(request): Json<LabelsRequest>) -> Answer {
-    let mut group = here.members.0.lock().expect("no panic while it is held");
+    let mut group = here.members.0.lock();
     group
         .at_leader(here.ordinal, None)?
         .layout

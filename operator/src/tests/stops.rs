@@ -177,11 +177,11 @@ async fn a_member_that_is_out_by_an_order_keeps_its_labels_is_no_damage_and_retu
     assert_eq!(harness.condition("Ready").1, "RestartPending");
     assert_eq!(harness.condition("Degraded").0, "False");
 
-    upgrade(&harness, "0.1.0");
+    upgrade(&harness, "0.1.1");
     harness.restart();
     follow(&mut harness, 2).await;
     assert!(harness.group().withdrawals.is_empty());
-    assert_eq!(running(&harness, "0.1.0"), 3);
+    assert_eq!(running(&harness, "0.1.1"), 3);
 }
 
 #[tokio::test]
@@ -206,7 +206,7 @@ async fn after_an_eviction_drains_and_restarts_wait_until_the_services_show_the_
     }
     harness.reconcile_times(5).await;
     assert!(harness.status().to_string().contains("does not yet list orders-1"));
-    assert_eq!(running(&harness, "0.1.0"), 3);
+    assert_eq!(running(&harness, "0.1.1"), 3);
 }
 
 #[tokio::test]

@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use althing_admin::ProblemReason;
-use althing_admin::tenants::{self, DeletionRequest, Order, OrderState, RevocationRequest, TenantList, TenantPhase};
+use althing_admin::conditions::{self, Conditions, KeyspaceCondition};
+use althing_admin::tenants::{
+    self, DeletionRequest, Order, OrderState, RevocationRequest, TenantInfo, TenantList, TenantPhase,
+};
+use althing_admin::{KeyspaceState, ProblemReason};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
@@ -15,12 +18,9 @@ use super::shards::Keyspace;
 
 #[derive(Debug, Default)]
 pub(super) struct TenantRows {
-    /// The members have none of these routes.
-    pub(super) are_old: bool,
+    pub(super) takes_no_revocation: bool,
     /// The members are of 0.1.1, which keeps no access of keyspaces.
     pub(super) are_open: bool,
-    /// What they say of every keyspace.
-    pub(super) message: String,
     pub(super) deleted: BTreeMap<String, Keyspace>,
     /// The grace periods that deletions have asked for.
     pub(super) graces: Vec<u64>,
@@ -36,20 +36,41 @@ pub(super) struct TenantRows {
 
 impl Group {
     fn tenants(&self) -> TenantList {
-        let all = || self.layout.keyspaces.iter().chain(&self.rows.deleted);
-        let statuses = Vec::from_iter(all().map(|(name, keyspace)| self.keyspace(name, keyspace)));
         let cluster = self.leader.as_ref().and_then(|leader| self.clusters.get(leader));
-        let mut list = tenants::legacy::of_keyspaces(cluster.map_or("", String::as_str), &statuses);
-        for (tenant, (name, keyspace)) in list.tenants.iter_mut().zip(all()) {
-            tenant.temporary = keyspace.temporary;
-            tenant.uid = keyspace.uid.clone().unwrap_or(tenant.uid.clone());
-            if self.rows.deleted.contains_key(name) {
-                (tenant.phase, tenant.purge_at) = (TenantPhase::Deleted, Some(u32::MAX.into()));
+        let cluster = cluster.cloned().unwrap_or_default();
+        let tenant = |(name, keyspace): (&String, &Keyspace)| {
+            let (status, is_deleted) = (self.keyspace(name, keyspace), self.rows.deleted.contains_key(name));
+            TenantInfo {
+                name: name.clone(),
+                uid: keyspace.uid.clone().unwrap_or(tenants::state_id(&cluster, status.id)),
+                keyspace_id: status.id,
+                phase: match status.state {
+                    _ if is_deleted => TenantPhase::Deleted,
+                    KeyspaceState::Dropping => TenantPhase::Dropping,
+                    KeyspaceState::Creating | KeyspaceState::Active if status.loading => TenantPhase::Loading,
+                    KeyspaceState::Creating if status.shards.is_empty() => TenantPhase::Creating,
+                    KeyspaceState::Creating | KeyspaceState::Active => TenantPhase::Live,
+                },
+                port: status.port,
+                purge_at: is_deleted.then_some(u32::MAX.into()),
+                temporary: keyspace.temporary,
+                closing: false,
             }
+        };
+        TenantList {
+            tenants: self
+                .layout
+                .keyspaces
+                .iter()
+                .chain(&self.rows.deleted)
+                .map(tenant)
+                .collect(),
+            cluster,
+            version: self.layout.version,
+            level: if self.rows.are_open { 0 } else { tenants::CLOSED_LEVEL },
+            orders: self.rows.orders.clone(),
+            ..TenantList::default()
         }
-        (list.is_upgraded, list.version, list.orders) = (true, self.layout.version, self.rows.orders.clone());
-        list.level = if self.rows.are_open { 0 } else { tenants::CLOSED_LEVEL };
-        list
     }
 
     fn name_of(&self, uid: &str) -> String {
@@ -64,6 +85,7 @@ impl Group {
 
 pub(super) fn routes() -> Router<Here> {
     Router::new()
+        .route(conditions::PATH, get(list_conditions))
         .route(tenants::LIST_PATH, get(list))
         .route(tenants::DELETION_PATH, put(delete).delete(undelete))
         .route(tenants::ORDERS_PATH, put(record))
@@ -71,12 +93,24 @@ pub(super) fn routes() -> Router<Here> {
 }
 
 fn serve(here: &Here, respond: impl FnOnce(&mut Group) -> Answer) -> Answer {
-    let mut group = here.members.0.lock().expect("no panic while it is held");
-    if group.rows.are_old {
-        Err(StatusCode::NOT_FOUND.into_response())
-    } else {
-        respond(&mut group)
-    }
+    respond(&mut here.members.0.lock())
+}
+
+async fn list_conditions(State(here): State<Here>) -> Answer {
+    serve(&here, |group| {
+        let loading = group
+            .layout
+            .keyspaces
+            .iter()
+            .filter(|(_, keyspace)| keyspace.request.loading);
+        let conditions = Conditions {
+            member: Vec::new(),
+            keyspaces: loading
+                .map(|(name, _)| (name.clone(), vec![KeyspaceCondition::Loading]))
+                .collect(),
+        };
+        Ok(Json(conditions).into_response())
+    })
 }
 
 async fn list(State(here): State<Here>, Query(query): Query<BTreeMap<String, String>>) -> Answer {
@@ -131,6 +165,9 @@ async fn record(State(here): State<Here>, Json(order): Json<Order>) -> Answer {
 
 async fn revoke(State(here): State<Here>, Path(name): Path<String>, Json(request): Json<RevocationRequest>) -> Answer {
     serve(&here, |group| {
+        if group.rows.takes_no_revocation {
+            return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, ProblemReason::Unavailable));
+        }
         assert!(
             request.version <= group.layout.version,
             "the member would never trust the keyspace again"

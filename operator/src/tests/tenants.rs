@@ -40,7 +40,7 @@ pub(super) fn target_port(harness: &Harness, service: &str) -> Value {
 }
 
 pub(super) fn authorities(harness: &Harness, keyspace: &str) -> Option<String> {
-    let group = harness.members.0.lock().expect("not poisoned");
+    let group = harness.members.0.lock();
     group.layout.keyspaces[keyspace].request.client_authorities.clone()
 }
 
@@ -171,56 +171,12 @@ async fn credentials_go_only_where_both_sides_consent_and_are_revoked_for_one_te
 }
 
 #[tokio::test]
-async fn a_keyspace_that_an_earlier_operators_rollback_has_dropped_comes_back_closed_at_its_port() {
-    let mut harness = Harness::new(204, spec(1)).await;
-    harness.settle().await;
-    harness.declare("blue", 0, json!({"keyspace": "blue", "service": {}}));
-    rounds(&mut harness, 4).await;
-    let spec = json!({
-        "clusterRef": {"name": "orders"}, "keyspace": "blue", "storage": {"s3": {"bucket": "backups"}},
-        "replace": {"confirmKeyspace": "blue", "saveAs": "blue-before"}
-    });
-    let metadata = json!({"name": "undo", "namespace": "shop", "creationTimestamp": "2026-02-01T00:00:00Z"});
-    let restore =
-        json!({"apiVersion": "althing.dev/v1alpha1", "kind": "RaftRestore", "metadata": metadata, "spec": spec});
-    harness.foreign("raftrestores", restore);
-    harness.edit("raftrestores", "undo", |raw| {
-        raw["status"] = json!({"phase": "Running"})
-    });
-    rounds(&mut harness, 1).await;
-    assert_ready(&harness, "blue");
-
-    harness
-        .members
-        .0
-        .lock()
-        .expect("not poisoned")
-        .layout
-        .keyspaces
-        .remove("blue");
-    harness.restart();
-    // Its turn comes first, and it must not get the port to which blue's Service leads.
-    harness.declare("amber", 1, json!({"keyspace": "amber", "service": {}}));
-    rounds(&mut harness, 3).await;
-    assert_eq!(
-        harness.layout_condition("blue", "Ready"),
-        ("False".into(), "Loading".into())
-    );
-    let blue = harness.members.0.lock().expect("not poisoned").layout.keyspaces["blue"]
-        .request
-        .clone();
-    assert_eq!((blue.loading, blue.port), (true, Some(12000)));
-    let available = |keyspace| harness.context.metrics.keyspaces.available("shop", "orders", keyspace);
-    assert_eq!(["blue", "default"].map(available), [Some(0), Some(1)]);
-}
-
-#[tokio::test]
 async fn requests_grow_with_the_number_of_layouts_and_no_faster() {
     let mut counts = Vec::new();
     for (net, layouts) in [(205, 4), (206, 40)] {
         let mut harness = Harness::new(net, with_tls(1)).await;
         harness.settle().await;
-        let requests = |harness: &Harness| harness.server.0.lock().expect("not poisoned").requests;
+        let requests = |harness: &Harness| harness.server.0.lock().requests;
         let mut marks = vec![requests(&harness)];
         for number in 0..layouts {
             let way = if number % 2 == 0 {
@@ -300,7 +256,7 @@ async fn the_keyspace_of_a_migration_from_etcd_is_created_closed_also_right_behi
 
         harness.reconcile_layout_at_once(name).await;
     }
-    let members = harness.members.0.lock().expect("not poisoned");
+    let members = harness.members.0.lock();
     assert_eq!(
         ["plain", "amber", "blue"].map(|name| members.layout.keyspaces[name].request.loading),
         [false, true, true]

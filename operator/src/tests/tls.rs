@@ -112,7 +112,7 @@ impl Listener for Port {
 
 impl Port {
     fn files(&self) -> Files {
-        let group = self.members.0.lock().expect("no panic while it is held");
+        let group = self.members.0.lock();
         group.files.get(&self.ordinal).cloned().unwrap_or_default()
     }
 }

@@ -26,7 +26,7 @@ async fn the_first_start_scaling_rollouts_and_hibernation_raise_no_warning() {
             0 => harness.reconcile_times(4).await,
             _ => harness.settle().await,
         }
-        assert_eq!(harness.server.0.lock().unwrap().warnings, [""; 0], "{members} members");
+        assert_eq!(harness.server.0.lock().warnings, [""; 0], "{members} members");
     }
 }
 
@@ -80,7 +80,7 @@ async fn a_keyspace_is_ready_only_at_a_port_that_members_have_and_is_listed_with
     harness.settle().await;
     harness.declare("locks", 1, json!({"keyspace": "locks", "port": 5000}));
     harness.settle_layout("locks").await;
-    harness.members.0.lock().unwrap().taken_port = Some(5000);
+    harness.members.0.lock().taken_port = Some(5000);
     for degraded in ["Unknown", "True"] {
         harness.reconcile_layout("locks").await.unwrap();
         assert_eq!(
@@ -104,7 +104,7 @@ async fn a_layout_is_not_ready_while_the_service_has_no_endpoint() {
     harness.declare("locks", 1, json!({"keyspace": "locks"}));
     harness.settle_layout("locks").await;
     for (unready, status) in [(true, "False"), (false, "True")] {
-        harness.members.0.lock().unwrap().unready = unready;
+        harness.members.0.lock().unready = unready;
         harness.reconcile_layout("locks").await.unwrap();
         let ready = harness.layout_condition("locks", "Ready");
         assert_eq!((ready.0.as_str(), ready.1 == "NoMemberReady"), (status, unready));

@@ -6,7 +6,6 @@ use std::fs;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use althing_harness::background::{Background, bound};
@@ -15,8 +14,8 @@ use althing_harness::chaos::hang::Hanging;
 use althing_harness::chaos::volume::Volumes;
 use althing_harness::error::{Error, Result};
 use althing_harness::process::ProcessId;
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
+use data_encoding::BASE64;
+use parking_lot::{Mutex, MutexGuard};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -83,7 +82,7 @@ pub(super) struct Machines {
 
 impl Machines {
     pub(super) fn lock(shared: &Mutex<Self>) -> MutexGuard<'_, Self> {
-        shared.lock().unwrap_or_else(PoisonError::into_inner)
+        shared.lock()
     }
 
     /// The address of the member with this ordinal. The chaos tests and benchmarks use other parts of loopback.
@@ -340,7 +339,7 @@ impl<'a> Kubelet<'a> {
         };
         let secret = read("secrets", name)?;
         let file = |item: &Value| {
-            let content = BASE64_STANDARD.decode(text(&secret["data"][text(&item["key"])]));
+            let content = BASE64.decode(text(&secret["data"][text(&item["key"])]).as_bytes());
             (text(&item["path"]).to_owned(), content.unwrap_or_default())
         };
         Ok(each(&volume["secret"]["items"]).map(file).collect())

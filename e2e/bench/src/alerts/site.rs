@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
@@ -20,7 +19,8 @@ use althing_harness::process::ProcessId;
 use althing_harness::progress::Step;
 use althing_harness::prometheus::Prometheus;
 use althing_harness::single::Member;
-use base64::prelude::{BASE64_STANDARD, Engine};
+use data_encoding::BASE64;
+use parking_lot::{Mutex, MutexGuard};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -104,7 +104,7 @@ pub(super) fn with_site<T>(
             let secret = api.get(&format!("/api/v1/namespaces/default/secrets/{}", entry.name));
             let secret = secret.map_err(|error| error.to_string())?;
             let encoded = secret["data"][&entry.key].as_str().ok_or("it lacks the entry")?;
-            BASE64_STANDARD.decode(encoded).map_err(|error| error.to_string())
+            BASE64.decode(encoded.as_bytes()).map_err(|error| error.to_string())
         })
     })?;
     let site = Site {
@@ -159,7 +159,7 @@ impl Site<'_> {
     }
 
     fn operator(&self) -> MutexGuard<'_, Operator> {
-        self.operator.lock().unwrap_or_else(PoisonError::into_inner)
+        self.operator.lock()
     }
 
     pub(super) fn kill_operator(&self) -> Result<()> {

@@ -33,7 +33,6 @@ const AFTERWARDS: Duration = Duration::from_secs(5);
 
 /// The figures of a run.
 #[derive(Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// Where it ran.
     pub place: Place,
@@ -45,7 +44,6 @@ pub struct Report {
 
 /// The figures of one size.
 #[derive(Default, Serialize)]
-#[non_exhaustive]
 pub struct Line {
     /// Size of all values in MiB.
     pub megabytes: usize,

@@ -19,7 +19,6 @@ const ROUNDS: usize = 3;
 
 /// What is compared.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
-#[non_exhaustive]
 pub enum Part {
     /// Requests per second of three members, and their CPU per request.
     Throughput,

@@ -41,7 +41,6 @@ const SPARE_FILES: usize = 1_000;
 
 /// The programs of a run.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Executables {
     node: PathBuf,
     generator: PathBuf,

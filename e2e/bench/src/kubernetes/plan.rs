@@ -1,11 +1,6 @@
 //! Which calls kube-apiserver makes, and how often. Pure.
 
-mod single_resource;
-
 use althing_lincheck::rng::Rng;
-
-#[allow(deprecated, reason = "released names")]
-pub use single_resource::{Objects, PREFIX, PREFIX_END, Page, Request, end, key, parse};
 
 /// Objects that a client has of each resource.
 pub const OBJECTS: u64 = 2;

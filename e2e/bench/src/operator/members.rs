@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use althing_admin::{
     AddLearnerRequest, BootstrapRequest, KeyspaceRequest, KeyspaceState, KeyspaceStatus, LayoutMember, LayoutStatus,
@@ -18,6 +18,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -334,7 +335,7 @@ impl Members {
         let (head, body) = request.into_parts();
         let body = body.collect().await?.to_bytes();
         let answer = {
-            let mut groups = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut groups = self.0.lock();
             let group = groups.entry(place.cluster).or_default();
             group.answer(place, &head.method, head.uri.path(), &body)
         };

@@ -1,6 +1,6 @@
 //! The watchers: most read what comes, the others open a stream and do not read it.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use althing_harness::command::wait_until;
@@ -8,6 +8,7 @@ use althing_harness::error::{Error, Result};
 use althing_proto::etcdserverpb::watch_client::WatchClient;
 use althing_proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use futures::future::try_join_all;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::{Builder, Runtime};
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
@@ -110,7 +111,7 @@ impl Watching {
 
 /// A poisoned lock is fine: no panic can leave the arrivals in an inconsistent state.
 fn locked(arrivals: &Mutex<Arrivals>) -> MutexGuard<'_, Arrivals> {
-    arrivals.lock().unwrap_or_else(PoisonError::into_inner)
+    arrivals.lock()
 }
 
 /// Opens a stream with a watch on each of these keys; `None` without keys.

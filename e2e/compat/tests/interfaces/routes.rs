@@ -27,6 +27,13 @@ fn is_served(address: SocketAddr, method: &str, path: &str) -> bool {
 }
 
 #[test]
+fn a_path_is_shown_with_any_parameters_and_not_by_a_longer_one() {
+    let page = "Ask `http://$HOST:2381/v1/members/orders-1/disruption`, or GET /v1/status.";
+    assert!(is_shown(page, "/v1/members/{id}/disruption") && is_shown(page, "/v1/status"));
+    assert!(!is_shown(page, "/v1/members/{id}") && !is_shown(page, "/v1/members/{id}/drain"));
+}
+
+#[test]
 fn a_route_that_fails_or_does_not_respond_is_not_served() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -48,6 +55,23 @@ fn a_route_that_fails_or_does_not_respond_is_not_served() {
     }
 }
 
+/// Whether a user page names a path, with anything in the places of its parameters.
+fn is_shown(pages: &str, path: &str) -> bool {
+    let is_in_path = |c: char| c.is_ascii_alphanumeric() || "/-_{}$.".contains(c);
+    pages.split(|c| !is_in_path(c)).any(|word| {
+        let shown = word
+            .find('/')
+            .map_or("", |at| &word[at..])
+            .trim_end_matches('.')
+            .split('/');
+        shown.clone().count() == path.split('/').count()
+            && shown
+                .zip(path.split('/'))
+                .all(|(shown, part)| shown == part || part.starts_with('{'))
+    })
+}
+
+/// Of a release, only those that its user pages show.
 pub(super) fn routes(build: &Build) -> Facts {
     let cluster = Cluster::bootstrap(build);
     let is_served =
@@ -59,7 +83,11 @@ pub(super) fn routes(build: &Build) -> Facts {
         facts.add(&format!("GET {path}"), "served");
     }
     let document = cluster.get(0, OPENAPI);
-    for (path, methods) in fields(&document["paths"]) {
+    let mut pages = build.source_files("docs");
+    pages.retain(|page| page.ends_with(".md") && !page.starts_with("docs/internals/"));
+    let pages = Vec::from_iter(pages.iter().map(|page| build.source(page))).join("\n");
+    let is_promised = |path: &str| matches!(build, Build::Current) || is_shown(&pages, path);
+    for (path, methods) in fields(&document["paths"]).filter(|(path, _)| is_promised(path)) {
         for (method, operation) in fields(methods) {
             let method = method.to_uppercase();
             let route = format!("{method} {path}");

@@ -2,13 +2,14 @@
 //! its own, so that members that do not answer do not delay the faults.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use althing_admin::client::AdminClient;
 use althing_admin::{KeyspaceRequest, KeyspaceStatus, LayoutStatus};
+use parking_lot::RwLock;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
@@ -102,7 +103,7 @@ impl Layouts {
             .thread
             .join()
             .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        let laid = self.laid.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let laid = self.laid.read().clone();
         (laid, ended)
     }
 }
@@ -126,13 +127,13 @@ impl Asker {
                 stopped = Some(Instant::now());
             }
             if let Some(layout) = waiting.next_if(|layout| layout.at <= now && stopped.is_none()) {
-                self.laid.write().unwrap_or_else(PoisonError::into_inner).push(Laid {
+                self.laid.write().push(Laid {
                     layout: *layout,
                     taken: None,
                     reached: None,
                 });
             }
-            let last = self.laid.read().unwrap_or_else(PoisonError::into_inner).last().copied();
+            let last = self.laid.read().last().copied();
             let seen = last.map_or(Ok(()), |laid| self.tend(laid));
             match (stopped, seen) {
                 (Some(_), Ok(())) => return Ok(()),
@@ -157,7 +158,7 @@ impl Asker {
             self.is_reached(laid.layout)?;
             now.reached = Some(self.begun.elapsed());
         }
-        if let Some(last) = self.laid.write().unwrap_or_else(PoisonError::into_inner).last_mut() {
+        if let Some(last) = self.laid.write().last_mut() {
             *last = now;
         }
         match now.reached {

@@ -1,9 +1,10 @@
 //! A client that keeps a cache of objects, by the rules of client-go's reflector: it lists once, and goes on from the last
 //! resource version that it has seen. It lists again only if the server says that this version is gone.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
 use super::cache::{Cache, Event, List, Trouble};
@@ -57,7 +58,7 @@ impl Informer {
     }
 
     pub(super) fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 
     /// Lists and watches until something does not fit.

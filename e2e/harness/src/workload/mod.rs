@@ -11,11 +11,12 @@ mod summary;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use althing_lincheck::{ClientId, Recorder, lin};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::error::{Error, Result};
@@ -283,7 +284,7 @@ impl Log {
     /// Reads the clock while the lock is held, so that the recorder gets its calls in the order of their times.
     fn record<T>(&self, act: impl FnOnce(&mut Recorder, u64) -> T) -> T {
         // A poisoned lock is fine: no panic can leave the recorder in an inconsistent state.
-        let mut recorder = self.recorder.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recorder = self.recorder.lock();
         let now = u64::try_from(self.begun.elapsed().as_nanos()).expect("invariant: a run is shorter than 584 years");
         act(&mut recorder, now)
     }

@@ -8,13 +8,13 @@ mod machine;
 mod scenario;
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use althing_harness::command::{run, wait_until};
 use althing_harness::system::System;
 use althing_proto::etcdserverpb::AlarmType;
 use althing_proto::etcdserverpb::alarm_request::AlarmAction;
+use parking_lot::Mutex;
 use rand::prelude::*;
 
 use crate::server::seed;
@@ -336,7 +336,7 @@ fn long_a_takeover_serves_what_etcd_served_or_leaves_etcd_untouched() {
         Err(_) => (0..CASES).map(|case| seed().wrapping_add(case)).collect(),
     };
     let (left, outcomes) = (Mutex::new(seeds.iter()), Mutex::new(BTreeMap::<_, Vec<u64>>::new()));
-    let next = || left.lock().unwrap().next().copied();
+    let next = || left.lock().next().copied();
     std::thread::scope(|scope| {
         for _ in 0..CASES_AT_ONCE {
             scope.spawn(|| {
@@ -345,12 +345,12 @@ fn long_a_takeover_serves_what_etcd_served_or_leaves_etcd_untouched() {
                     let case = std::thread::Builder::new().name(format!("seed {seed}"));
                     let outcome = case.spawn(move || play(scenario)).unwrap().join().ok();
                     println!("{outcome:?}: {scenario:?}");
-                    outcomes.lock().unwrap().entry(outcome).or_default().push(seed);
+                    outcomes.lock().entry(outcome).or_default().push(seed);
                 }
             });
         }
     });
-    let outcomes = outcomes.into_inner().unwrap();
+    let outcomes = outcomes.into_inner();
     for (outcome, seeds) in &outcomes {
         println!("{} of {outcome:?}", seeds.len());
     }

@@ -9,7 +9,7 @@ use althing_proto::etcdserverpb::kv_client::KvClient;
 use althing_proto::etcdserverpb::request_op::Request;
 use althing_proto::etcdserverpb::response_op::Response;
 use althing_proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
-use base64::prelude::{BASE64_STANDARD, Engine};
+use data_encoding::BASE64;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -123,11 +123,11 @@ impl Caller {
 
     /// The owner that the JSON gateway tells.
     pub(super) fn read_by_json(&self, to: &Address<'_>) -> Option<String> {
-        let request = json!({"key": BASE64_STANDARD.encode(OWNER_KEY)});
+        let request = json!({"key": BASE64.encode(OWNER_KEY.as_ref())});
         let (_, body) = self.http(to, "POST /v3/kv/range", &request.to_string())?;
         let response: Value = serde_json::from_str(&body).ok()?;
         response.get("header")?;
-        let value = BASE64_STANDARD.decode(response["kvs"][0]["value"].as_str().unwrap_or_default());
+        let value = BASE64.decode(response["kvs"][0]["value"].as_str().unwrap_or_default().as_bytes());
         Some(String::from_utf8(value.unwrap()).unwrap())
     }
 

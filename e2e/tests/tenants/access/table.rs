@@ -128,7 +128,6 @@ pub(super) const ROUTES: [(RouteKind, &[&str]); 3] = [
             "PUT /v1/keyspaces/{name}",
             "DELETE /v1/keyspaces/{name}",
             "POST /v1/keyspaces/{name}/departure",
-            "POST /v1/keyspaces/{name}/freeze",
             "DELETE /v1/keyspaces/{name}/freeze",
             "POST /v1/keyspaces/{name}/loaded",
             "PUT /v1/keyspaces/{name}/migration/progress",

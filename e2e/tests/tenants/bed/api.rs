@@ -1,10 +1,11 @@
 //! One namespace of the API server, with a cache that watches keep.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use althing_harness::apiserver::client::{Answer, Client};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -66,8 +67,8 @@ pub(crate) fn is_ready(object: &Value) -> bool {
 }
 
 pub(crate) fn secret_entry(secret: &Value, key: &str) -> Option<String> {
-    use base64::prelude::{BASE64_STANDARD, Engine};
-    String::from_utf8(BASE64_STANDARD.decode(secret["data"][key].as_str()?).ok()?).ok()
+    use data_encoding::BASE64;
+    String::from_utf8(BASE64.decode(secret["data"][key].as_str()?.as_bytes()).ok()?).ok()
 }
 
 pub(crate) fn manifest(kind: &str, name: &str, spec: Value) -> Value {
@@ -154,7 +155,7 @@ impl Api {
     }
 
     pub(crate) fn get(&self, kind: &str, name: &str) -> Option<Object> {
-        self.cache.lock().unwrap().get(kind)?.get(name).cloned()
+        self.cache.lock().get(kind)?.get(name).cloned()
     }
 
     pub(crate) fn get_uncached(&self, kind: &str, name: &str) -> Option<Value> {
@@ -162,7 +163,7 @@ impl Api {
     }
 
     pub(crate) fn list(&self, kind: &str) -> Vec<Object> {
-        let cache = self.cache.lock().unwrap();
+        let cache = self.cache.lock();
         cache
             .get(kind)
             .into_iter()
@@ -203,7 +204,7 @@ async fn follow(client: &Client, kind: &'static str, path: &str, cache: &Cache) 
     };
     let list: Value = client.get(path).await?;
     let listed = items(&list["items"]).iter().cloned().map(entry).collect();
-    cache.lock().unwrap().insert(kind, listed);
+    cache.lock().insert(kind, listed);
     let since = text(&list["metadata"]["resourceVersion"]);
     let mut events = client
         .events(&format!("{path}?watch=true&resourceVersion={since}"))
@@ -211,7 +212,7 @@ async fn follow(client: &Client, kind: &'static str, path: &str, cache: &Cache) 
     loop {
         let mut event: Value = events.next_as().await?;
         let (name, object) = entry(event["object"].take());
-        let mut cache = cache.lock().unwrap();
+        let mut cache = cache.lock();
         match text(&event["type"]) {
             "ADDED" | "MODIFIED" => cache.entry(kind).or_default().insert(name, object),
             "DELETED" => cache.entry(kind).or_default().remove(&name),

@@ -67,7 +67,7 @@ impl Kubelet {
 
     fn keep_operator(&mut self, site: &Site) {
         // Held until the process is known, so that nobody misses it.
-        let installed = site.installed.lock().unwrap();
+        let installed = site.installed.lock();
         let restarts = site.platform.api_restarts.load(Ordering::Relaxed);
         let is_earlier = installed
             .as_ref()

@@ -14,13 +14,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use althing_harness::background::Background;
 use althing_harness::http;
 use althing_harness::process::ProcessId;
+use parking_lot::Mutex;
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -120,18 +121,12 @@ impl Site {
         let process = Background::start(command.env("NO_COLOR", "1"), &self.folder.join(format!("{pod}.log"))).unwrap();
         self.processes
             .lock()
-            .unwrap()
             .extend(ProcessId::of(process.id()).map(|id| (pod.to_owned(), id)));
         process
     }
 
     fn process(&self, pod: &str) -> Option<ProcessId> {
-        self.processes
-            .lock()
-            .unwrap()
-            .get(pod)
-            .copied()
-            .filter(|id| id.is_alive())
+        self.processes.lock().get(pod).copied().filter(|id| id.is_alive())
     }
 
     /// Returns whether it ran.
@@ -150,14 +145,14 @@ impl Site {
 
     /// Kills the operator, and has this one started.
     pub(crate) fn install(&self, release: Option<&Release>) {
-        let mut installed = self.installed.lock().unwrap();
+        let mut installed = self.installed.lock();
         *installed = release.cloned();
         self.kill(OPERATOR);
     }
 
     /// Stops the operator in order, and starts no other.
     pub(crate) fn stop_operator(&self) {
-        *self.installed.lock().unwrap() = None;
+        *self.installed.lock() = None;
         self.signal(OPERATOR, Signal::TERM);
         crate::eventually("the operator has ended", || {
             self.process(OPERATOR).map_or(Ok(()), |_| Err("it runs".to_owned()))

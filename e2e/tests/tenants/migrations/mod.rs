@@ -227,7 +227,7 @@ fn drawn_moves(platform: &Arc<Platform>, plan: &Plan, counts: &Counts) -> Result
                 let step = fault.cause(site, side, &migration);
                 println!("{}, {name}: {fault:?}, at {step:?}", plan.name);
                 for what in [format!("{step:?}"), format!("{:?}", fault.kind)] {
-                    *counts.lock().unwrap().entry(what).or_default() += 1;
+                    *counts.lock().entry(what).or_default() += 1;
                 }
                 eventually("the migration ends", || {
                     let open = site

@@ -12,7 +12,7 @@ pub mod metadata {
     pub const KEYSPACE: &str = "althing-keyspace";
     /// In the answer to `Maintenance.Status`: the id of the keyspace, a decimal number. An etcd sends none.
     pub const KEYSPACE_ID: &str = "althing-keyspace-id";
-    /// Beside [`KEYSPACE_ID`]: the UID of the tenant. Members of 0.1.0 send none.
+    /// Beside [`KEYSPACE_ID`]: the UID of the tenant.
     pub const TENANT: &str = "althing-tenant";
     /// Beside [`KEYSPACE_ID`], if a move has made the keyspace: the revision at which the tenant has arrived.
     pub const MOVED_IN: &str = "althing-moved-in";

@@ -2,8 +2,9 @@
 //! them only while a leader may be missing.
 
 use crate::keyspace::Keyspace;
+use parking_lot::Mutex;
 use std::future::pending;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
@@ -20,7 +21,7 @@ pub(crate) struct LeaderMonitor(Mutex<Option<watch::Sender<u64>>>);
 
 impl LeaderMonitor {
     pub(crate) fn subscribe(self: &Arc<Self>, keyspace: &Arc<dyn Keyspace>) -> LeaderWatch {
-        let mut sender = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sender = self.0.lock();
         let sender = sender.get_or_insert_with(|| {
             let sender = watch::Sender::new(0);
             tokio::spawn(Arc::clone(self).run(Arc::clone(keyspace), sender.clone()));
@@ -47,7 +48,7 @@ impl LeaderMonitor {
                     sender.send_replace(led_looks);
                 },
                 () = sender.closed() => {
-                    let mut shared = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut shared = self.0.lock();
                     if shared.take_if(|sender| sender.is_closed()).is_some() {
                         return;
                     }

@@ -15,11 +15,12 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::channel::mpsc::{UnboundedReceiver, UnboundedSender, unbounded};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::future::pending;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -125,7 +126,7 @@ impl Watch for Scripted {
     fn watch(&self) -> Box<dyn WatchStream> {
         Box::new(ScriptedWatches {
             asked: self.asked.clone(),
-            updates: self.updates.lock().unwrap().take(),
+            updates: self.updates.lock().take(),
             taken: Arc::clone(&self.taken),
             held: self.held.load(Ordering::SeqCst),
             led: Arc::clone(&self.watched_led),
@@ -138,7 +139,7 @@ impl Watch for Scripted {
 impl Lease for Scripted {
     async fn grant(&self, lease: Option<LeaseId>, ttl: i64) -> Result<(Header, LeaseId, i64), KeyspaceError> {
         let (lease, ttl) = (lease.unwrap_or(LeaseId(77)), ttl.max(2));
-        let mut leases = self.leases.lock().unwrap();
+        let mut leases = self.leases.lock();
         if leases.contains_key(&lease) {
             return Err(OpError::LeaseExists.into());
         }
@@ -147,7 +148,7 @@ impl Lease for Scripted {
     }
 
     async fn revoke(&self, lease: LeaseId) -> Result<Header, KeyspaceError> {
-        let revoked = self.leases.lock().unwrap().remove(&lease);
+        let revoked = self.leases.lock().remove(&lease);
         revoked.ok_or(OpError::LeaseNotFound)?;
         Ok(self.header())
     }
@@ -159,11 +160,11 @@ impl Lease for Scripted {
         if lease == STUCK {
             return pending().await;
         }
-        Ok((self.header(), self.leases.lock().unwrap().get(&lease).copied()))
+        Ok((self.header(), self.leases.lock().get(&lease).copied()))
     }
 
     async fn time_to_live(&self, lease: LeaseId, keys: bool) -> Result<(Header, TimeToLive), KeyspaceError> {
-        let granted = self.leases.lock().unwrap().get(&lease).copied();
+        let granted = self.leases.lock().get(&lease).copied();
         let keys = keys && granted.is_some();
         let told = TimeToLive {
             left: granted.map(|granted| granted - 1),
@@ -174,7 +175,7 @@ impl Lease for Scripted {
     }
 
     async fn leases(&self) -> Result<(Header, Vec<LeaseId>), KeyspaceError> {
-        let leases = self.leases.lock().unwrap().keys().copied().collect();
+        let leases = self.leases.lock().keys().copied().collect();
         Ok((self.header(), leases))
     }
 }
@@ -262,7 +263,7 @@ impl Server {
                 Some(((socket, port_service), listener))
             }
         });
-        let task = tokio::spawn(althing_api::serve(connections, pending()));
+        let task = tokio::spawn(crate::support::serve(connections, pending()));
         let url = Endpoint::from_shared(format!("http://{address}")).unwrap();
         Self {
             keyspace,

@@ -15,10 +15,11 @@ use althing_store::ops::{Command, OpResult, Range, RangeResult, Revision, Txn};
 use althing_store::{ApplyItem, MemStore, Mvcc};
 use async_trait::async_trait;
 use futures::StreamExt;
+use parking_lot::Mutex;
+use parking_lot::MutexGuard;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::{Barrier, watch};
@@ -102,7 +103,7 @@ impl Local {
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no test panics with a lock")
+    mutex.lock()
 }
 
 fn header(revision: Revision) -> Header {
@@ -353,7 +354,7 @@ pub(crate) async fn start_as(settings: ServerSettings, keyspace: Local, observer
     let certificate = ClientCertificate::default();
     let port_service = port_service.with_certificate(Some(certificate.clone()));
     let connections = connections.map(move |(socket, client)| (socket, port_service.clone().with_address(client)));
-    let server = tokio::spawn(althing_api::serve(connections, std::future::pending()));
+    let server = tokio::spawn(serve(connections, std::future::pending()));
     let channel = Endpoint::from_shared(format!("http://{address}"))
         .expect("an address")
         .connect()
@@ -368,4 +369,26 @@ pub(crate) async fn start_as(settings: ServerSettings, keyspace: Local, observer
         server,
         _open: open,
     }
+}
+
+/// Leaves the order to the runtime.
+struct RuntimeScheduler;
+
+impl althing_api::ConnectionScheduler for RuntimeScheduler {
+    fn spawn(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) -> tokio::task::AbortHandle {
+        tokio::spawn(task).abort_handle()
+    }
+
+    fn bulk_turn(&self) -> Option<tokio::sync::oneshot::Receiver<()>> {
+        None
+    }
+}
+
+pub(crate) async fn serve<S>(
+    connections: impl futures::Stream<Item = (S, PortService)>,
+    until: impl Future<Output = ()>,
+) where
+    S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
+{
+    althing_api::serve(connections, until, |_| RuntimeScheduler).await;
 }

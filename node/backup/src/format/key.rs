@@ -3,8 +3,7 @@
 use crate::BackupError;
 use crate::format::hex;
 use crate::manifest::Encryption;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use data_encoding::BASE64;
 use ring::hmac;
 
 /// Bytes of a key.
@@ -40,7 +39,7 @@ impl Key {
     /// `Key` says what the file should have.
     pub fn parse(text: &str) -> Result<Self, BackupError> {
         let text = text.trim();
-        let bytes = from_hex(text).or_else(|| STANDARD.decode(text).ok());
+        let bytes = from_hex(text).or_else(|| BASE64.decode(text.as_bytes()).ok());
         let secret = bytes.and_then(|bytes| <[u8; KEY_BYTES]>::try_from(bytes).ok());
         secret.map(Self::new).ok_or_else(|| BackupError::Key {
             what: "the key file has no key: it needs 32 random bytes as base64 or hex digits, as \
@@ -71,7 +70,7 @@ mod tests {
     #[test]
     fn a_key_file_has_base64_or_hex_digits() {
         let secret: [u8; KEY_BYTES] = std::array::from_fn(|byte| byte as u8 + 200);
-        let in_base64 = format!("{}\n", STANDARD.encode(secret));
+        let in_base64 = format!("{}\n", BASE64.encode(secret.as_ref()));
         for text in [in_base64, hex(&secret), hex(&secret).to_uppercase()] {
             let key = Key::parse(&text).unwrap();
             assert_eq!(key.secret, secret);
@@ -82,7 +81,7 @@ mod tests {
 
     #[test]
     fn a_key_file_with_anything_else_is_refused() {
-        let short = STANDARD.encode([7; 31]);
+        let short = BASE64.encode([7; 31].as_ref());
         for text in ["", "secret", &short, &"ä".repeat(KEY_BYTES)] {
             let error = Key::parse(text).err().unwrap();
             assert!(error.to_string().contains("openssl rand -base64 32"), "{text}: {error}");

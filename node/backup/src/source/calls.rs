@@ -8,8 +8,9 @@ use althing_proto::etcdserverpb::auth_client::AuthClient;
 use althing_proto::etcdserverpb::lease_client::LeaseClient;
 use althing_proto::etcdserverpb::{AuthenticateRequest, LeaseTimeToLiveRequest};
 use althing_proto::metadata::{KEYSPACE, PLATFORM_TOKEN};
+use parking_lot::Mutex;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use tonic::metadata::AsciiMetadataValue;
@@ -70,7 +71,7 @@ impl Login {
     }
 
     fn token(&self) -> Option<AsciiMetadataValue> {
-        self.token.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.token.lock().clone()
     }
 }
 
@@ -147,7 +148,7 @@ impl Calls {
         let Some(token) = token else { return Ok(()) };
         let token = token.parse::<AsciiMetadataValue>();
         let token = token.map_err(|_| Status::internal("the user's token is no text"))?;
-        *login.token.lock().unwrap_or_else(PoisonError::into_inner) = Some(token);
+        *login.token.lock() = Some(token);
         Ok(())
     }
 

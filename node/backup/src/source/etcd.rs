@@ -22,10 +22,11 @@ use althing_proto::mvccpb::KeyValue;
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::io::Write;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -505,7 +506,7 @@ impl Source for EtcdSource {
             match (page, lost.take(), &self.lost_keys) {
                 (Ok(page), Some(key), Some(keys)) if page.rows.is_empty() => {
                     (request.key, request.range_end) = (next(&key), self.calls.prefix.end());
-                    keys.lock().unwrap_or_else(PoisonError::into_inner).insert(key);
+                    keys.lock().insert(key);
                 }
                 (Ok(page), key, _) => {
                     return Ok(Page {
@@ -527,8 +528,7 @@ impl Source for EtcdSource {
 
     fn lost_keys(&self) -> Vec<Bytes> {
         let keys = self.lost_keys.iter();
-        keys.flat_map(|keys| keys.lock().unwrap_or_else(PoisonError::into_inner).clone())
-            .collect()
+        keys.flat_map(|keys| keys.lock().clone()).collect()
     }
 
     async fn changes(&self, after: Revision) -> Result<Box<dyn ChangeStream>, BackupError> {

@@ -46,7 +46,6 @@ const ROLES_AT_ONCE: usize = 32;
 
 /// Why an etcd is not fenced, or stays fenced.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum FenceError {
     /// A fence would not hold, or would stop others too.
     #[error("the etcd cannot be fenced: {0}")]

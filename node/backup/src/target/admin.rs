@@ -1,7 +1,7 @@
 //! Loads a keyspace of Althing by the admin API of its members.
 
 use super::Target;
-use super::members::{Members, Refusal, STALE_TIME};
+use super::members::{Members, STALE_TIME};
 use crate::{BackupError, LoadBatch, Revision, Users};
 use althing_admin::load::{LoadedRequest, UsersAnswer};
 use althing_admin::tenants::{self, KeyspaceQuery, Order, TenantList};
@@ -58,7 +58,6 @@ impl AdminTarget {
         path.replace("{name}", &self.keyspace)
     }
 
-    /// Lists this keyspace alone, or all at members of 0.1.0.
     fn list_path(&self) -> String {
         format!("{}?name={}", paths::KEYSPACES, self.keyspace)
     }
@@ -69,33 +68,22 @@ impl AdminTarget {
         answer.map_err(|refusal| self.failed(refusal))
     }
 
-    /// The cluster's tenants, and whether the members have listed them. Otherwise they are of 0.1.0, and the list is derived.
+    /// The cluster's tenants.
     ///
     /// # Errors
     /// If no member answers.
-    pub async fn tenants(&self) -> Result<(TenantList, bool), BackupError> {
+    pub async fn tenants(&self) -> Result<TenantList, BackupError> {
         let failed = |why: String| BackupError::Read {
             from: "the admin ports".to_owned(),
             why,
         };
-        match self
+        let (method, body) = (http::Method::GET, Bytes::new());
+        let answer = self
             .members
-            .call(&http::Method::GET, tenants::LIST_PATH, &Bytes::new(), Duration::ZERO)
-            .await
-        {
-            Ok(json) => Ok((
-                serde_json::from_slice(&json).map_err(|error| failed(error.to_string()))?,
-                true,
-            )),
-            Err(Refusal::NoRoute { .. }) => {
-                let cluster = self.cluster().await?;
-                Ok((
-                    tenants::legacy::of_keyspaces(&cluster, &self.members.keyspaces().await?),
-                    false,
-                ))
-            }
-            Err(refusal) => Err(failed(refusal.to_string())),
-        }
+            .call(&method, tenants::LIST_PATH, &body, Duration::ZERO)
+            .await;
+        let json = answer.map_err(|refusal| failed(refusal.to_string()))?;
+        serde_json::from_slice(&json).map_err(|error| failed(error.to_string()))
     }
 
     /// Records an order, and returns the one that stands.
@@ -148,21 +136,15 @@ impl AdminTarget {
         serde_json::from_slice(&answer).map_err(|error| self.failed(error))
     }
 
-    /// Gives the keyspace this layout, and has it refuse clients until it is loaded.
+    /// Gives the keyspace this layout, and has it refuse clients until it is loaded. A new one is the tenant of this UID.
     ///
     /// # Errors
-    /// If it serves and has had keys, or no member answers.
-    pub async fn close(&self, layout: KeyspaceRequest) -> Result<KeyspaceStatus, BackupError> {
-        self.close_for(layout, None).await
-    }
-
-    /// As [`Self::close`], for the tenant of this UID.
-    ///
-    /// # Errors
-    /// Also if another tenant has the UID.
-    pub async fn close_for(&self, layout: KeyspaceRequest, uid: Option<String>) -> Result<KeyspaceStatus, BackupError> {
-        let mut query = KeyspaceQuery::default();
-        query.uid = uid;
+    /// If it serves and has had keys, another tenant has the UID, or no member answers.
+    pub async fn close(&self, layout: KeyspaceRequest, uid: Option<String>) -> Result<KeyspaceStatus, BackupError> {
+        let query = KeyspaceQuery {
+            uid,
+            ..KeyspaceQuery::default()
+        };
         let request = KeyspaceRequest {
             loading: true,
             ..layout
@@ -172,18 +154,13 @@ impl AdminTarget {
         serde_json::from_slice(&answer).map_err(|error| self.failed(error))
     }
 
-    /// Has the keyspace refuse writes while it can still be read, or take them again.
+    /// Has a frozen keyspace take writes again.
     ///
     /// # Errors
-    /// If the members refuse. Some shards may refuse writes then.
-    pub async fn set_frozen(&self, is_frozen: bool) -> Result<(), BackupError> {
-        let method = if is_frozen {
-            http::Method::POST
-        } else {
-            http::Method::DELETE
-        };
+    /// If the members refuse.
+    pub async fn thaw(&self) -> Result<(), BackupError> {
         let path = self.path(paths::FREEZE);
-        self.call(method, &path, &Bytes::new()).await.map(drop)
+        self.call(http::Method::DELETE, &path, &Bytes::new()).await.map(drop)
     }
 
     /// Drops the keyspace that has this id, with its keys, and waits until it is gone.
@@ -269,7 +246,7 @@ impl Target for AdminTarget {
                 status.settings()
             }
         };
-        let made = self.close(request).await?;
+        let made = self.close(request, None).await?;
         // The leader knows the keys of all shards, and the member that was asked first may have none of them.
         self.check_load(&made)
     }

@@ -40,13 +40,13 @@ impl Members {
         Ok(keyspaces)
     }
 
-    /// `None` if no member gives one, as those of 0.1.0.
+    /// `None` if no member gives one.
     pub(crate) async fn platform_token(&self) -> Option<String> {
         let json = self.fastest(&Method::POST, PLATFORM_TOKEN_PATH).await?;
         Some(serde_json::from_slice::<PlatformToken>(&json).ok()?.token)
     }
 
-    /// The UID of a keyspace's tenant, if any member knows UIDs.
+    /// The UID of a keyspace's tenant, if any member answers.
     pub async fn tenant_of(&self, head: &Head) -> Option<String> {
         let list: TenantList =
             serde_json::from_slice(&self.fastest(&Method::GET, &format!("{LIST_PATH}?ordersOf=")).await?).ok()?;

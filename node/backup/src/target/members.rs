@@ -4,13 +4,15 @@ use crate::BackupError;
 use crate::tls::Tls;
 use althing_admin::http::{describe, direct, read_body};
 use althing_admin::{Problem, ProblemReason};
+use backon::{BackoffBuilder, ExponentialBuilder};
 use bytes::Bytes;
 use futures::future::{join_all, select_ok};
 use http::Method;
 use http::header::CONTENT_TYPE;
+use parking_lot::Mutex;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -24,10 +26,12 @@ const ANSWER_MAX: usize = 64 << 20;
 const RETRY_TIME: Duration = Duration::from_secs(60);
 /// For how long members may not have heard of a keyspace yet, or not that it is being loaded.
 pub(super) const STALE_TIME: Duration = Duration::from_secs(4);
-/// The first pause between two rounds through all members. A frozen tenant may be waiting.
-const BACKOFF_MIN: Duration = Duration::from_millis(10);
-/// The longest one: shorter than an election takes.
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// Between two rounds through all members: short at first, because a frozen tenant may be waiting, and shorter than an election takes.
+const PAUSES: ExponentialBuilder = ExponentialBuilder::new()
+    .with_factor(1.5)
+    .with_min_delay(Duration::from_millis(10))
+    .with_max_delay(Duration::from_secs(1))
+    .without_max_times();
 /// For how long a member that may hang is the only one asked: a small part of the time between two renewals of a load.
 const HEDGE_DELAY: Duration = Duration::from_millis(200);
 
@@ -57,7 +61,7 @@ pub(super) enum Refusal {
         /// For people.
         message: String,
     },
-    /// The server lacks the path, as a member of an earlier release.
+    /// The server lacks the path.
     NoRoute {
         /// The URL that was called.
         url: String,
@@ -77,7 +81,7 @@ impl fmt::Display for Refusal {
             Self::Problem { message, .. } => f.write_str(message),
             Self::NoRoute { url } => write!(
                 f,
-                "{url} does not answer: its answer is 404 Not Found; is it the admin port?"
+                "{url} is not found; is it the admin port, and do the members run 0.1.1 or later?"
             ),
             Self::Silent { url, why } => write!(f, "{url} does not answer: {why}"),
         }
@@ -136,7 +140,7 @@ impl Members {
 
     pub(super) fn reload(&self) {
         if let Some(http) = self.reload.as_ref().and_then(|read| client(&read()?).ok()) {
-            *self.http.lock().unwrap_or_else(PoisonError::into_inner) = http;
+            *self.http.lock() = http;
         }
     }
 
@@ -148,14 +152,14 @@ impl Members {
         body: &Bytes,
         stale: Duration,
     ) -> Result<Bytes, Refusal> {
-        let (began, mut pause) = (Instant::now(), BACKOFF_MIN);
+        let (began, mut pauses) = (Instant::now(), PAUSES.build());
         loop {
             let refusal = match self.first(method, path, body).await {
                 Ok(answer) => return Ok(answer),
                 Err(refusal) => refusal,
             };
             let patience = match &refusal {
-                Refusal::NoRoute { .. } => stale,
+                Refusal::NoRoute { .. } => Duration::ZERO,
                 Refusal::Silent { .. } => {
                     self.reload();
                     RETRY_TIME
@@ -169,8 +173,7 @@ impl Members {
             if began.elapsed() >= patience {
                 return Err(refusal);
             }
-            tokio::time::sleep(pause).await;
-            pause = BACKOFF_MAX.min(pause * 3 / 2);
+            tokio::time::sleep(pauses.next().unwrap_or_default()).await;
         }
     }
 
@@ -241,7 +244,7 @@ impl Members {
         } else {
             "application/octet-stream"
         };
-        let http = self.http.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let http = self.http.lock().clone();
         let request = http.request(method.clone(), &url).header(CONTENT_TYPE, content);
         let response = request
             .body(body.clone())

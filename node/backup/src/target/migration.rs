@@ -1,7 +1,6 @@
 //! The client of both ends of a [migration](althing_admin::migration). Each call is repeated for a minute at most.
 
 use super::admin::{AdminTarget, json};
-use super::members::Refusal;
 use crate::BackupError;
 use althing_admin::migration::{
     self, DepartureAction, MigrationProgress, MigrationState, PreparationAction, SwitchRequest,
@@ -19,9 +18,6 @@ impl AdminTarget {
             .await
         {
             Ok(response) => serde_json::from_slice(&response).map_err(|error| self.failed(error)),
-            Err(Refusal::NoRoute { url }) => Err(self.failed(format!(
-                "{url} is no admin port, or that of a release without migrations"
-            ))),
             Err(refusal) => Err(self.failed(refusal)),
         }
     }

@@ -15,7 +15,8 @@ use althing_admin::{ProblemReason, paths};
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::Method;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
@@ -54,7 +55,7 @@ impl Stage {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// The load as of the last response; `None` before it is open.
@@ -181,8 +182,9 @@ impl Stage {
     /// # Errors
     /// If the members refuse.
     pub async fn swap(&self, saved: Revision) -> Result<Option<Revision>, BackupError> {
-        let mut request = SwapRequest::default();
-        request.saved_revision = saved.0;
+        let request = SwapRequest {
+            saved_revision: saved.0,
+        };
         let load = self.advance(staging::SWAP_PATH, json(&request)).await?;
         if load.phase != LoadPhase::Swapped {
             return Ok(None);
@@ -244,8 +246,7 @@ impl Target for Stage {
     }
 
     async fn compact(&self, revision: Revision) -> Result<(), BackupError> {
-        let mut request = CompactRequest::default();
-        request.revision = revision.0;
+        let request = CompactRequest { revision: revision.0 };
         self.advance(staging::COMPACT_PATH, json(&request)).await.map(drop)
     }
 
@@ -255,8 +256,11 @@ impl Target for Stage {
         compacted: Revision,
         ended: &[LeaseId],
     ) -> Result<(), BackupError> {
-        let mut request = EndRequest::default();
-        (request.revision, request.compacted) = (revision.0, compacted.0);
+        let mut request = EndRequest {
+            revision: revision.0,
+            compacted: compacted.0,
+            ..EndRequest::default()
+        };
         for some in ended
             .chunks(staging::ENDED_LEASES_MAX)
             .chain(ended.is_empty().then_some(ended))

@@ -231,34 +231,13 @@ impl Backups<'_> {
         Ok(after)
     }
 
-    /// Writes what changes, on and on. To end it, drop it: the next call goes on with the last segment's end.
-    ///
-    /// # Errors
-    /// As [`Backups::full`].
-    pub async fn follow(&self, rhythm: Rhythm) -> Result<(), BackupError> {
-        self.follow_with(rhythm, &|_| {}, &|_| {}).await
-    }
-
-    /// As [`Backups::follow`]. `warn` is told of old backups that cannot be read or deleted, which stop no new one. `tell` gets
+    /// Writes what changes, on and on, beside other followers that have the same `turns`. To end it, drop it: the next call goes on
+    /// with the last segment's end. `warn` is told of old backups that cannot be read or deleted, which stop no new one. `tell` gets
     /// the newest point that the storage has, at the start and after each segment, also one without changes.
     ///
     /// # Errors
     /// As [`Backups::full`].
-    pub async fn follow_with(
-        &self,
-        rhythm: Rhythm,
-        warn: &(dyn Fn(&str) + Sync),
-        tell: &(dyn Fn(Mark) + Sync),
-    ) -> Result<(), BackupError> {
-        self.follow_in_turns(&FullBackupTurns::default(), rhythm, warn, tell)
-            .await
-    }
-
-    /// As [`Backups::follow_with`], beside other followers that have the same `turns`.
-    ///
-    /// # Errors
-    /// As [`Backups::full`].
-    pub async fn follow_in_turns(
+    pub async fn follow(
         &self,
         turns: &FullBackupTurns,
         rhythm: Rhythm,

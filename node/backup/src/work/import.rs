@@ -14,10 +14,10 @@ use crate::{BATCH_BYTES, BackupError, Change, LeaseId, LoadBatch, Revision, Sour
 use althing_kv::load::revision_after;
 use bytes::Bytes;
 use futures::FutureExt;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::io::{Read, Seek};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -383,7 +383,7 @@ impl<'a> Import<'a> {
             .witness
             .zip(batch.changes.iter().max_by_key(|change| change.revision()))
         {
-            let mut witness = witness.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut witness = witness.lock();
             if witness
                 .as_ref()
                 .is_none_or(|witness| witness.revision < newest.revision().0)

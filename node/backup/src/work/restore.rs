@@ -65,7 +65,6 @@ pub struct Restored {
 
 /// What a restore knows beside the point.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct RestoreOptions<'a> {
     /// Id of the cluster whose backups are to be taken.
     pub history: Option<&'a str>,
@@ -93,14 +92,6 @@ struct ChosenBackups {
 }
 
 impl Restore<'_> {
-    /// As [`Self::run_with`], without options.
-    ///
-    /// # Errors
-    /// As [`Self::run_with`].
-    pub async fn run(&self, point: Point, place: Option<Place>, target: &dyn Target) -> Result<Restored, BackupError> {
-        Ok(self.run_with(point, place, target, RestoreOptions::default()).await?.0)
-    }
-
     async fn choose(
         &self,
         point: Point,
@@ -171,7 +162,7 @@ impl Restore<'_> {
     /// whether its keys needed a login.
     ///
     /// # Errors
-    /// As [`Self::run_with`], but for those of keys and of the keyspace. `Unfit` if no key has the prefix, or a neighbour's has.
+    /// As [`Self::run`], but for those of keys and of the keyspace. `Unfit` if no key has the prefix, or a neighbour's has.
     pub async fn find(&self, point: Point, options: RestoreOptions<'_>) -> Result<(String, LoginNeed), BackupError> {
         let manifests = self.choose_whole(point, None, options).await?.manifests;
         let point = checkpoints::resolve(self.storage, &manifests, point).await?;
@@ -286,7 +277,7 @@ impl Restore<'_> {
     /// If a person has to [choose a history](crate::history), no backup has the point, it needs another key, changes before
     /// the newest backup are missing, the interrupted restore was of another point, an object is damaged, or the keyspace cannot
     /// be loaded.
-    pub async fn run_with(
+    pub async fn run(
         &self,
         point: Point,
         place: Option<Place>,

@@ -19,10 +19,11 @@ use bytes::Bytes;
 use object_store::ObjectStoreExt;
 use object_store::memory::InMemory;
 use object_store::path::Path;
+use parking_lot::Mutex;
 use prost::Message;
 use std::collections::BTreeMap;
 use std::io::Cursor;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 mod changed_keys;
@@ -59,6 +60,21 @@ async fn save_all(backups: &Backups<'_>) -> Result<Manifest, BackupError> {
 /// Saves what has changed, as a program that has just begun.
 async fn save_changes(backups: &Backups<'_>) -> Result<Revision, BackupError> {
     backups.changes(&mut backups.stored().await?).await
+}
+
+async fn follow(backups: &Backups<'_>, rhythm: Rhythm) -> Result<(), BackupError> {
+    backups.follow(&Default::default(), rhythm, &|_| {}, &|_| {}).await
+}
+
+impl Restore<'_> {
+    async fn plainly(
+        &self,
+        point: Point,
+        place: Option<restore::Place>,
+        target: &dyn Target,
+    ) -> Result<restore::Restored, BackupError> {
+        Ok(self.run(point, place, target, Default::default()).await?.0)
+    }
 }
 
 fn in_memory(folder: &str) -> Storage {
@@ -138,7 +154,7 @@ impl History {
 impl Etcd {
     fn new(keys: u32) -> Self {
         let etcd = Self::default();
-        let mut history = etcd.0.lock().unwrap();
+        let mut history = etcd.0.lock();
         for key in 0..keys {
             history.put(&format!("k{key:02}"), if key.is_multiple_of(3) { LEASE } else { 0 });
         }
@@ -147,18 +163,18 @@ impl Etcd {
     }
 
     fn change(&self, change: impl FnOnce(&mut History)) {
-        change(&mut self.0.lock().unwrap());
+        change(&mut self.0.lock());
     }
 
     fn at(&self, revision: Revision) -> BTreeMap<Bytes, Row> {
-        self.0.lock().unwrap().at(revision)
+        self.0.lock().at(revision)
     }
 }
 
 #[async_trait]
 impl Source for Etcd {
     async fn head(&self) -> Result<Head, BackupError> {
-        let history = self.0.lock().unwrap();
+        let history = self.0.lock();
         Ok(Head {
             cluster: format!("{:016x}", history.cluster),
             keyspace_id: history.keyspace_id,
@@ -174,7 +190,7 @@ impl Source for Etcd {
     }
 
     async fn page(&self, at: Revision, after: Option<&Bytes>) -> Result<Page, BackupError> {
-        let mut history = self.0.lock().unwrap();
+        let mut history = self.0.lock();
         if history.busy > 0 {
             history.busy -= 1;
             let busy = history.busy;
@@ -207,7 +223,7 @@ impl Source for Etcd {
     }
 
     async fn users(&self) -> Result<Option<Users>, BackupError> {
-        let mut history = self.0.lock().unwrap();
+        let mut history = self.0.lock();
         if let Some(next) = history.next_cluster.take() {
             history.cluster = next;
         }
@@ -226,7 +242,7 @@ struct Watch {
 impl ChangeStream for Watch {
     async fn next(&mut self) -> Result<Changes, BackupError> {
         tokio::task::yield_now().await;
-        let history = self.etcd.0.lock().unwrap();
+        let history = self.etcd.0.lock();
         let told = Revision(history.told.unwrap_or(i64::MAX));
         let mut changes = history.changes.iter();
         let next = changes.find(|change| change.revision() > self.through && change.revision() <= told);
@@ -271,7 +287,7 @@ fn has_root(users: &Users) -> bool {
 
 impl Loaded {
     fn rows(&self) -> BTreeMap<Bytes, Row> {
-        let keys = self.keys.lock().unwrap();
+        let keys = self.keys.lock();
         let rows = keys.iter().filter_map(|(key, change)| match change {
             Change::Put(row) => Some((key.clone(), row.clone())),
             Change::Delete { .. } => None,
@@ -287,15 +303,15 @@ impl Target for Loaded {
     }
 
     async fn load(&self, batch: &LoadBatch) -> Result<(), BackupError> {
-        if let Some(left) = &mut *self.patience.lock().unwrap() {
+        if let Some(left) = &mut *self.patience.lock() {
             *left = left.checked_sub(1).ok_or_else(|| BackupError::Load {
                 keyspace: "t".to_owned(),
                 why: "interrupted".to_owned(),
             })?;
         }
-        let mut leases = self.leases.lock().unwrap();
+        let mut leases = self.leases.lock();
         leases.extend(batch.leases.iter().map(|row| (row.lease, row.ttl)));
-        let mut keys = self.keys.lock().unwrap();
+        let mut keys = self.keys.lock();
         for change in &batch.changes {
             if let Change::Put(row) = change {
                 assert!(row.lease == 0 || leases.contains_key(&LeaseId(row.lease)), "{row:?}");
@@ -310,13 +326,13 @@ impl Target for Loaded {
 
     async fn users(&self, users: &Users) -> Result<bool, BackupError> {
         if !users.0.is_empty() {
-            *self.users.lock().unwrap() = users.clone();
+            *self.users.lock() = users.clone();
         }
-        Ok(has_root(&self.users.lock().unwrap()))
+        Ok(has_root(&self.users.lock()))
     }
 
     async fn finish(&self, revision: Revision, compacted: Revision) -> Result<(), BackupError> {
-        *self.finished.lock().unwrap() = Some((revision, compacted));
+        *self.finished.lock() = Some((revision, compacted));
         Ok(())
     }
 }
@@ -333,7 +349,7 @@ async fn an_import_has_every_key_although_they_change_and_are_compacted_while_it
     let revision = import.finish().await.unwrap().revision;
     assert_eq!(revision, etcd.head().await.unwrap().revision);
     assert_eq!(target.rows(), etcd.at(revision));
-    let finished = target.finished.lock().unwrap().unwrap();
+    let finished = target.finished.lock().unwrap();
     assert!(finished.0 == revision && finished.1 <= revision, "{finished:?}");
 }
 
@@ -345,8 +361,8 @@ async fn an_import_has_every_change_from_the_revision_at_which_its_history_begin
     import.keys().await.unwrap();
     assert!(import.catch_up().await.unwrap());
     import.finish().await.unwrap();
-    assert_eq!(*target.finished.lock().unwrap(), Some((Revision(5), Revision(5))));
-    let deleted = target.keys.lock().unwrap().get(&b"k01"[..]).map(Change::revision);
+    assert_eq!(*target.finished.lock(), Some((Revision(5), Revision(5))));
+    let deleted = target.keys.lock().get(&b"k01"[..]).map(Change::revision);
     assert_eq!(deleted, Some(Revision(5)), "a watch from there on needs it");
 }
 
@@ -354,8 +370,8 @@ async fn an_import_has_every_change_from_the_revision_at_which_its_history_begin
 async fn an_interrupted_import_goes_on_and_misses_no_deletion() {
     let (etcd, target) = (Etcd::new(20), Loaded::default());
     let noted = Mutex::new(None);
-    let note = |place: &import::Place| *noted.lock().unwrap() = Some(place.clone());
-    *target.patience.lock().unwrap() = Some(5);
+    let note = |place: &import::Place| *noted.lock() = Some(place.clone());
+    *target.patience.lock() = Some(5);
     let mut import = Import::begin(&etcd, &target, None, &quietly, &note).await.unwrap();
     assert!(import.keys().await.is_err());
     drop(import);
@@ -363,8 +379,8 @@ async fn an_interrupted_import_goes_on_and_misses_no_deletion() {
         history.delete("k00");
         history.delete("k19");
     });
-    *target.patience.lock().unwrap() = None;
-    let place = noted.lock().unwrap().clone();
+    *target.patience.lock() = None;
+    let place = noted.lock().clone();
     assert!(place.as_ref().is_some_and(|place| place.last.is_some()), "{place:?}");
     let mut import = Import::begin(&etcd, &target, place, &quietly, &note).await.unwrap();
     import.keys().await.unwrap();
@@ -454,7 +470,7 @@ async fn a_backup_and_the_changes_after_it_restore_each_revision() {
             report: &quietly,
             note: &|_| {},
         };
-        let restored = restore.run(point, None, &target).await.unwrap();
+        let restored = restore.plainly(point, None, &target).await.unwrap();
         assert_eq!(restored.through, Revision(through));
         assert!(restored.revision > Revision(13 + REVISION_JUMP));
         let mut expected = etcd.at(restored.through);
@@ -473,7 +489,7 @@ async fn an_interrupted_restore_goes_on_although_all_keys_were_saved_again() {
     save_changes(&backups).await.unwrap();
 
     let (target, noted) = (Loaded::default(), Mutex::new(None));
-    let note = |place: &restore::Place| *noted.lock().unwrap() = Some(place.clone());
+    let note = |place: &restore::Place| *noted.lock() = Some(place.clone());
     let restore = Restore {
         storage: &storage,
         keyspace: "orders",
@@ -482,16 +498,18 @@ async fn an_interrupted_restore_goes_on_although_all_keys_were_saved_again() {
         report: &quietly,
         note: &note,
     };
-    *target.patience.lock().unwrap() = Some(1);
-    assert!(restore.run(Point::Latest, None, &target).await.is_err());
+    *target.patience.lock() = Some(1);
+    assert!(restore.plainly(Point::Latest, None, &target).await.is_err());
     save_all(&backups).await.unwrap();
-    *target.patience.lock().unwrap() = Some(1);
-    let place = noted.lock().unwrap().clone();
+    *target.patience.lock() = Some(1);
+    let place = noted.lock().clone();
     // A person has seen that it was the wrong revision, and keys of it are there already.
-    let other = restore.run(Point::Revision(Revision(10)), place.clone(), &target).await;
+    let other = restore
+        .plainly(Point::Revision(Revision(10)), place.clone(), &target)
+        .await;
     let refused = other.unwrap_err().to_string();
     assert!(refused.contains("revision 11 is partly loaded"), "{refused}");
-    let restored = restore.run(Point::Latest, place, &target).await.unwrap();
+    let restored = restore.plainly(Point::Latest, place, &target).await.unwrap();
     assert_eq!(target.rows(), etcd.at(restored.through));
 }
 
@@ -515,7 +533,7 @@ async fn each_segment_has_the_leases_of_its_keys_because_those_before_it_may_not
         }
     };
     tokio::select! {
-        ended = backups.follow(rhythm) => panic!("{ended:?}"),
+        ended = follow(&backups, rhythm) => panic!("{ended:?}"),
         () = write => {}
     }
     for manifest in storage.manifests("orders").await.unwrap() {
@@ -555,7 +573,7 @@ async fn two_programs_that_save_the_same_revision_at_once_leave_a_whole_backup()
         report: &quietly,
         note: &|_| {},
     };
-    let restored = restore.run(Point::Latest, None, &target).await.unwrap();
+    let restored = restore.plainly(Point::Latest, None, &target).await.unwrap();
     assert_eq!(target.rows(), etcd.at(restored.through));
 }
 
@@ -599,7 +617,7 @@ async fn a_snapshot_file_of_etcd_is_loaded_with_its_deletions_and_leases() {
         history.delete("k08");
     });
     let write = |writer: &mut Writer| {
-        for change in &etcd.0.lock().unwrap().changes {
+        for change in &etcd.0.lock().changes {
             let mut place = [&change.revision().0.to_be_bytes()[..], b"_", &[0; 8]].concat();
             let kv = match change {
                 Change::Put(row) => KeyValue {

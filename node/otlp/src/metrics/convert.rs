@@ -83,23 +83,24 @@ impl PageConverter {
     }
 
     /// Returns an encoded `ScopeMetrics` for each request.
-    pub(super) fn convert(&mut self, pages: &[&str], renamed: &[(&str, &str)], now: u64) -> Vec<Vec<u8>> {
+    pub(super) fn convert(&mut self, page: &str, now: u64) -> Vec<Vec<u8>> {
         let start = std::mem::replace(&mut self.now, now);
         self.families.values_mut().for_each(|family| family.present = 0);
-        for family in pages.iter().flat_map(|page| page::families(page)) {
-            let other_name = renamed.iter().find(|(name, _)| *name == family.name);
-            let name = other_name.map_or(family.name, |(_, name)| name).to_owned();
-            let known = self.families.entry(name).or_insert_with_key(|name| FamilyState {
-                metric: Metric {
-                    name: name.clone(),
-                    description: family.help.to_owned(),
-                    ..Metric::default()
-                },
-                kind: family.kind,
-                bounds: family.bounds,
-                series: IndexMap::new(),
-                present: 0,
-            });
+        for family in page::families(page) {
+            let known = self
+                .families
+                .entry(family.name.to_owned())
+                .or_insert_with_key(|name| FamilyState {
+                    metric: Metric {
+                        name: name.clone(),
+                        description: family.help.to_owned(),
+                        ..Metric::default()
+                    },
+                    kind: family.kind,
+                    bounds: family.bounds,
+                    series: IndexMap::new(),
+                    present: 0,
+                });
             let sends_deltas = self.sends_deltas && family.kind != MetricKind::Gauge;
             for (labels, total) in family.series {
                 let is_next = known
@@ -322,8 +323,7 @@ mod tests {
         for value in [0.25, 0.5, 9.0] {
             family.get_or_create(&labels(odd)).observe(value);
         }
-        let (name, Data::Histogram(mut found)) = only(PageConverter::new(1, false).convert(&[&page(&family)], &[], 2))
-        else {
+        let (name, Data::Histogram(mut found)) = only(PageConverter::new(1, false).convert(&page(&family), 2)) else {
             panic!("no histogram")
         };
         found.data_points.sort_by_key(|point| point.count);
@@ -341,17 +341,15 @@ mod tests {
     }
 
     #[test]
-    fn a_gauge_may_be_infinite_and_have_another_name() {
+    fn a_gauge_may_be_infinite() {
         let gauge = gauge::Gauge::<f64, AtomicU64>::default();
         gauge.set(f64::INFINITY);
-        let (name, Data::Gauge(found)) =
-            only(PageConverter::new(1, false).convert(&[&page(&gauge)], &[("calls", "all.calls")], 2))
-        else {
+        let (name, Data::Gauge(found)) = only(PageConverter::new(1, false).convert(&page(&gauge), 2)) else {
             panic!("no gauge")
         };
         assert_eq!(
             (name.as_str(), found.data_points[0].value),
-            ("all.calls", Some(Value::AsDouble(f64::INFINITY)))
+            ("calls", Some(Value::AsDouble(f64::INFINITY)))
         );
     }
 
@@ -371,7 +369,7 @@ mod tests {
                 if let Some(total) = total {
                     family.get_or_create(&labels("blue")).inc_by(total);
                 }
-                let (name, Data::Sum(found)) = only(converter.convert(&[&page(&family)], &[], now)) else {
+                let (name, Data::Sum(found)) = only(converter.convert(&page(&family), now)) else {
                     panic!("no sum")
                 };
                 let point = &found.data_points[0];
@@ -386,7 +384,7 @@ mod tests {
                 );
             }
             converter.forget_ended();
-            assert!(converter.convert(&[], &[], 9).is_empty());
+            assert!(converter.convert("", 9).is_empty());
         }
     }
 
@@ -402,7 +400,7 @@ mod tests {
         for (now, (ids, increases)) in (1..).zip(steps) {
             let lines = ids.map(|id| format!("calls_total{{id=\"{id}\"}} {}\n", id * now));
             let page = format!("# TYPE calls counter\n{}", lines.concat());
-            let (_, Data::Sum(found)) = only(converter.convert(&[&page], &[], now)) else {
+            let (_, Data::Sum(found)) = only(converter.convert(&page, now)) else {
                 panic!("no sum")
             };
             let found = found
@@ -419,7 +417,7 @@ mod tests {
         const SERIES: usize = 30_000;
         let family = histograms();
         (0..SERIES).for_each(|tenant| family.get_or_create(&labels(&format!("{tenant:063}"))).observe(1.0));
-        let batches = PageConverter::new(1, false).convert(&[&page(&family)], &[], 2);
+        let batches = PageConverter::new(1, false).convert(&page(&family), 2);
         let sizes = Vec::from_iter(batches.iter().map(Vec::len));
         assert!(
             sizes.iter().sum::<usize>() > 4 << 20 && sizes.iter().all(|size| *size < BATCH_BYTES + 1_000),

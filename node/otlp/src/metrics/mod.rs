@@ -72,10 +72,10 @@ impl MetricExporter {
         self.ticks.tick().await;
     }
 
-    /// Sends the series of these pages of OpenMetrics, and ends those that only the last export had. A metric has the name that it
-    /// has in Prometheus, unless `renamed` pairs that with another.
-    pub async fn export(&mut self, pages: &[&str], renamed: &[(&str, &str)]) {
-        for mut metrics in self.converter.convert(pages, renamed, unix_nanos()) {
+    /// Sends the series of a page of OpenMetrics, and ends those that only the last export had. A metric has the name that it
+    /// has in Prometheus.
+    pub async fn export(&mut self, page: &str) {
+        for mut metrics in self.converter.convert(page, unix_nanos()) {
             self.scope.encode_raw(&mut metrics);
             if let Err(failure) = self.client.send(self.resource.clone(), metrics.into()).await {
                 self.failures.note("metrics", &failure.cause);

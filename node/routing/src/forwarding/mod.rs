@@ -14,20 +14,20 @@ use crate::message::{ShardRequest, ShardResponse};
 use crate::platform::{Platform, PlatformEvent};
 use crate::queue::within;
 use crate::shard_client::ShardClient;
-use crate::shard_map::ShardMapCache;
 use crate::task::{Task, Work};
 use crate::tenants::memory::{MemoryUse, UNCOUNTED_BYTES, result_bytes};
 use crate::write_admission::SMALL_WRITE_BYTES;
 use althing_raft::ids::{GroupId, MemberId, Now};
-use althing_shard::map::{FeatureLevel, Route};
+use althing_shard::map::Route;
 use althing_store::ops::{Command, KeyRange, Range};
 use althing_store::{CommandResult, KeyspaceError, Weighing};
 use bytes::Bytes;
 use futures::channel::oneshot;
 use futures::future::join_all;
 use message::{BATCH_REQUESTS_MAX, BatchKind, RequestBatch, encode_range};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A larger request gains little from a batch, and may have to wait for its admission.
@@ -56,7 +56,6 @@ type NextRounds = BTreeMap<MemberId, BTreeMap<(GroupId, BatchKind), PendingCall>
 
 pub(crate) struct RequestForwarder<P> {
     platform: P,
-    shard_maps: Arc<ShardMapCache<P>>,
     shard_client: Arc<ShardClient<P>>,
     rounds: Mutex<NextRounds>,
     /// Each request under way holds a reference.
@@ -66,10 +65,9 @@ pub(crate) struct RequestForwarder<P> {
 }
 
 impl<P: Platform> RequestForwarder<P> {
-    pub(crate) fn new(platform: P, shard_maps: Arc<ShardMapCache<P>>, shard_client: Arc<ShardClient<P>>) -> Self {
+    pub(crate) fn new(platform: P, shard_client: Arc<ShardClient<P>>) -> Self {
         Self {
             platform,
-            shard_maps,
             shard_client,
             rounds: Mutex::default(),
             under_way: Arc::default(),
@@ -78,11 +76,11 @@ impl<P: Platform> RequestForwarder<P> {
     }
 
     fn rounds(&self) -> MutexGuard<'_, NextRounds> {
-        self.rounds.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rounds.lock()
     }
 
     fn overdue(&self) -> MutexGuard<'_, BTreeMap<GroupId, oneshot::Receiver<()>>> {
-        self.overdue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.overdue.lock()
     }
 
     /// Counts a request to another member, alone or in a batch, until the result is dropped.
@@ -136,13 +134,7 @@ impl<P: Platform> RequestForwarder<P> {
         item: &Bytes,
         end: Now,
     ) -> Option<ForwardResult> {
-        let is_wanted = item.len() <= ITEM_BYTES_MAX && route.group != GroupId::META;
-        if !is_wanted
-            || !self
-                .shard_maps
-                .last_found()
-                .supports(FeatureLevel::BATCHED_RANGES, &route.replicas)
-        {
+        if item.len() > ITEM_BYTES_MAX || route.group == GroupId::META {
             return None;
         }
         let peer = self.shard_client.preferred(route.group)?;

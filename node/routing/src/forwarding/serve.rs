@@ -50,7 +50,7 @@ impl<P: Platform> RequestLayer<P> {
         if let Err(refusal) = self.admission.admit(group, &decoded, command.len(), cost).await {
             return executed(Err(refusal));
         }
-        let counted = |(mut answer, _)| {
+        let counted = |mut answer| {
             self.local
                 .count_response(group, Reservation::default(), &mut answer)
                 .map(|()| answer)

@@ -18,9 +18,9 @@ use althing_raft::io::Role;
 use althing_shard::map::KeyspaceId;
 use althing_shard::multi_raft::Participation;
 use assessment::HealthAssessment;
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 /// How the last probe has reached a peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -71,12 +71,12 @@ pub struct MemberHealth {
 
 impl MemberHealth {
     fn findings(&self) -> Option<RwLockReadGuard<'_, HealthState>> {
-        let read = || self.state.read().unwrap_or_else(PoisonError::into_inner);
+        let read = || self.state.read();
         self.has_findings.load(Ordering::Acquire).then(read)
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, HealthState> {
-        self.state.write().unwrap_or_else(PoisonError::into_inner)
+        self.state.write()
     }
 
     /// Why this member has stepped back from some group.

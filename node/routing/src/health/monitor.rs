@@ -12,7 +12,6 @@ use crate::task::{Task, Work};
 use althing_raft::ids::{GroupId, MemberId, Now};
 use althing_raft::io::{Role, SoftState};
 use althing_raft::roster::Footprint;
-use althing_shard::map::FeatureLevel;
 use althing_shard::multi_raft::Participation;
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -249,14 +248,14 @@ impl<P: Platform> HealthMonitor<P> {
             return;
         }
         (self.next_round, self.rounds) = (now.after(self.election_timeout / 2), self.rounds + 1);
-        let understands = |member: &MemberId| *member != me && map.supports(FeatureLevel::VITALS, [member]);
+        let is_peer = |member: &MemberId| *member != me && map.state.members.contains_key(member);
         let mut neighbours = BTreeSet::new();
         neighbours.extend(
             groups
                 .values()
                 .flat_map(|soft| &soft.config.voters)
                 .copied()
-                .filter(understands),
+                .filter(is_peer),
         );
         let mut state = health.write();
         let is_direct = |member: &MemberId| {
@@ -276,7 +275,7 @@ impl<P: Platform> HealthMonitor<P> {
                 None
             };
             let is_wanted = std::mem::take(&mut link.is_suspect) || known.is_some();
-            if !is_wanted || link.is_probed || !understands(peer) {
+            if !is_wanted || link.is_probed || !is_peer(peer) {
                 continue;
             }
             (link.is_probed, link.asked) = (true, Some(now));

@@ -20,7 +20,6 @@ const SYNCS_VALID_FOR: Duration = Duration::from_secs(60);
 
 /// Why a member steps back.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[non_exhaustive]
 pub enum Sickness {
     /// Its volume has reached the reserve.
     VolumeFull,
@@ -48,7 +47,6 @@ impl Sickness {
 /// The health of one member. Its platform fills in the public fields.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct MemberVitals {
     /// How long its disk takes: see [`SyncTimes::wait`].
     pub disk_wait_millis: u64,

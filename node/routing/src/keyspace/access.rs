@@ -7,7 +7,6 @@ use crate::platform::Platform;
 use crate::queue::within;
 use crate::retry::RetryState;
 use althing_raft::ids::GroupId;
-use althing_shard::map::FeatureLevel;
 use althing_store::KeyspaceError;
 use std::time::Duration;
 
@@ -33,9 +32,8 @@ impl<P: Platform> KeyspaceRouter<P> {
         loop {
             let has_change = self.has_reached(floor);
             let map = self.shard_maps.latest().map_err(|_| KeyspaceError::NoLeader)?;
-            // A member that sees the keyspace serve, or its holders upgraded, has this change too.
+            // A member that sees the keyspace serve has this change too.
             let first = map.table(self.id).map(|table| table.shards()[0].clone());
-            let first = first.filter(|first| map.supports(FeatureLevel::VITALS, &first.replicas));
             drop(map);
             let raised = match first {
                 Some(first) => {
@@ -80,13 +78,7 @@ impl<P: Platform> KeyspaceRouter<P> {
             self.platform.sleep(META_PATIENCE).await;
         }
         loop {
-            let table = {
-                // A member of an earlier release acknowledges changes without the shard.
-                let map = self.shard_maps.current();
-                map.table(self.id)
-                    .filter(|_| map.supports(FeatureLevel::VITALS, map.state.members.keys()))
-                    .cloned()
-            };
+            let table = self.shard_maps.current().table(self.id).cloned();
             if let Some(table) = table
                 && let Ok(floor) = access_floor::query(
                     &self.platform,

@@ -27,9 +27,10 @@ use althing_store::ops::{
 use althing_store::{CommandResult, KeyspaceError};
 use bytes::Bytes;
 use futures::future::{join, join_all};
+use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 /// How long a member relies on its users after the meta group has confirmed them: one read of the meta group per second
@@ -80,15 +81,15 @@ pub(super) struct AuthCache {
 
 impl AuthCache {
     fn known(&self) -> Known {
-        self.known.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.known.read().clone()
     }
 
     fn confirmed(&self) -> Option<Now> {
-        *self.confirmed.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.confirmed.lock()
     }
 
     fn set_confirmed(&self, at: Now) {
-        let mut confirmed = self.confirmed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut confirmed = self.confirmed.lock();
         *confirmed = (*confirmed).max(Some(at));
     }
 }
@@ -143,7 +144,7 @@ impl<P: Platform> KeyspaceRouter<P> {
         }
         let present = meta.current_revision();
         {
-            let known = self.auth.known.read().unwrap_or_else(PoisonError::into_inner);
+            let known = self.auth.known.read();
             if known.read_at == present {
                 return Ok(known.state.enabled().then(|| Arc::clone(&known.state)));
             }
@@ -208,7 +209,7 @@ impl<P: Platform> KeyspaceRouter<P> {
 
     /// A cut-off etcd shows no write that came after `auth enable`, but this member may still reach the keyspace's shards.
     async fn check_floor(&self) -> Result<(), KeyspaceError> {
-        let checked = || self.auth.floor_checked.lock().unwrap_or_else(PoisonError::into_inner);
+        let checked = || self.auth.floor_checked.lock();
         let asked = self.platform.now();
         if checked().is_some_and(|checked| asked.since(checked) < CONFIRMED_FOR) {
             return Ok(());
@@ -332,7 +333,7 @@ impl<P: Platform> KeyspaceRouter<P> {
         }
         let mut change = self.auth_change(&present, &users);
         change.compares.push(unswapped);
-        let (answer, _) = self
+        let answer = self
             .local
             .execute(GroupId::META, encoded(&Command::Txn(change)))
             .await?;
@@ -531,7 +532,7 @@ impl<P: Platform> KeyspaceRouter<P> {
                 state: Arc::new(state),
             }
         };
-        *self.auth.known.write().unwrap_or_else(PoisonError::into_inner) = known.clone();
+        *self.auth.known.write() = known.clone();
         Ok(known)
     }
 

@@ -5,19 +5,19 @@ use crate::cross_shard::{CrossShard, WriteAnswer};
 use crate::platform::{Platform, PlatformEvent};
 use crate::queue::within;
 use crate::request_layer::RequestLayer;
-use crate::shard_map::ShardMapCache;
 use crate::task::{Task, Work};
 use althing_raft::ids::Now;
-use althing_shard::map::{FeatureLevel, RouteTable};
+use althing_shard::map::RouteTable;
 use althing_shard::route::{BATCH_WEIGHT_MAX, Parts};
 use althing_shard::txn::{LOCK_QUEUE_MAX, Order};
 use althing_store::KeyspaceError;
 use althing_store::ops::{Op, OpError, OpResult, Txn};
 use bytes::Bytes;
 use futures::channel::oneshot;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A transaction is refused when no more than this is left of its time. If it began later, it might end with an unknown outcome.
@@ -84,7 +84,7 @@ struct WriterGuard<'a> {
 
 impl Drop for WriterGuard<'_> {
     fn drop(&mut self) {
-        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = self.queues.lock();
         for key in self.keys.drain(..) {
             if let Entry::Occupied(mut writers) = queues.writers.entry(key) {
                 *writers.get_mut() -= 1;
@@ -150,7 +150,6 @@ impl TxnQueues {
 
 pub(crate) struct ContendedKeys<P> {
     platform: P,
-    shard_maps: Arc<ShardMapCache<P>>,
     cross_shard: Arc<CrossShard<P>>,
     queues: Mutex<TxnQueues>,
 }
@@ -159,14 +158,13 @@ impl<P: Platform> ContendedKeys<P> {
     pub(super) fn new(layer: &RequestLayer<P>) -> Self {
         Self {
             platform: layer.platform.clone(),
-            shard_maps: Arc::clone(&layer.shard_maps),
             cross_shard: Arc::clone(&layer.cross_shard),
             queues: Mutex::default(),
         }
     }
 
     fn queues(&self) -> MutexGuard<'_, TxnQueues> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queues.lock()
     }
 
     /// Runs a transaction whose deadline is `end`: at once, unless contention is known.
@@ -219,17 +217,9 @@ impl<P: Platform> ContendedKeys<P> {
     pub(crate) async fn serve(&self, key: Bytes) {
         let mut pauses: u32 = 0;
         loop {
-            // Any member may get a replica of these shards, and must read their logs.
-            let map = self.shard_maps.last_found();
-            let weight_max = if map.supports(FeatureLevel::BATCHES, map.state.members.keys()) {
-                BATCH_WEIGHT_MAX
-            } else {
-                0
-            };
-            drop(map);
             let batch = {
                 let mut queues = self.queues();
-                let batch = queues.take(&key, weight_max);
+                let batch = queues.take(&key, BATCH_WEIGHT_MAX);
                 if batch.is_empty() && pauses == 0 {
                     queues.by_key.remove(&key);
                     return;
@@ -333,7 +323,7 @@ mod tests {
         let queues = Mutex::new(TxnQueues::default());
         let mut guards = Vec::new();
         let mut queue_of = |keys: [String; 2]| {
-            let (mut locked, keys) = (queues.lock().unwrap(), keys.map(Bytes::from).to_vec());
+            let (mut locked, keys) = (queues.lock(), keys.map(Bytes::from).to_vec());
             let key = locked.add_writer(&keys);
             locked.by_key.entry(key.clone()).or_default();
             guards.push(WriterGuard { queues: &queues, keys });
@@ -348,7 +338,7 @@ mod tests {
             assert_eq!(key == OTHER_KEYS, client >= CONTENDED_KEYS_MAX);
         }
         drop(guards);
-        assert!(queues.lock().unwrap().writers.is_empty());
+        assert!(queues.lock().writers.is_empty());
     }
 
     #[test]

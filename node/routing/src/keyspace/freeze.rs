@@ -16,26 +16,16 @@ use futures::future::join_all;
 use std::time::Duration;
 
 impl<P: Platform> KeyspaceRouter<P> {
-    /// Seals all shards with the operation that the shard map has for this ([`althing_shard::map::KeyspaceRecord::frozen`]). Once it
-    /// has returned, no further write takes effect.
+    /// Seals all shards with the operation that the shard map has for this ([`althing_shard::map::KeyspaceRecord::frozen`]), which
+    /// freezes or closes them. Returns their newest revision: a frozen shard is open for a moment before it closes, and may take a write then.
     ///
     /// # Errors
     /// As of any command, after all tries. Some shards may be sealed then; the call can be repeated.
-    pub async fn freeze(&self, operation: u64) -> Result<(), KeyspaceError> {
-        self.seal(&*self.table()?, operation).await.map(drop)
-    }
-
-    /// As [`KeyspaceRouter::freeze`], with an operation that may close the shards. Returns their newest revision: a frozen shard is
-    /// open for a moment before it closes, and may take a write then.
-    ///
-    /// # Errors
-    /// As [`KeyspaceRouter::freeze`].
     pub async fn seal(&self, table: &RouteTable, operation: u64) -> Result<Revision, KeyspaceError> {
         self.seal_routes(table.shards(), operation).await
     }
 
-    /// Closes the shards that an operation has frozen. They take no write in between. All holders must know
-    /// [`FeatureLevel::MIGRATIONS`](althing_shard::map::FeatureLevel::MIGRATIONS).
+    /// Closes the shards that an operation has frozen. They take no write in between.
     ///
     /// # Errors
     /// If one does not respond, or lacks that freeze. The call can be repeated.

@@ -11,9 +11,9 @@ use althing_raft::ids::{GroupId, MemberId, Now};
 use althing_shard::map::RouteTable;
 use bytes::Bytes;
 use futures::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// With up to so many shards, all of them here, each write looks at their sizes.
@@ -78,7 +78,7 @@ impl MeterState {
 
 impl<P: Platform> KeyspaceRouter<P> {
     fn meter(&self) -> MutexGuard<'_, MeterState> {
-        self.quota.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.quota.state.lock()
     }
 
     /// Whether the keyspace has used up its quota, or the room of a shard, as far as this member knows without a message.

@@ -20,8 +20,9 @@ use althing_shard::route::{home_of_leases, lease_txn};
 use althing_store::ops::{Command, LeaseId, LeaseOp, LessorId, OpError, Txn};
 use althing_store::{CommandResult, KeyspaceError, Mvcc, StateStore};
 use futures::channel::oneshot;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Requests that wait for one lessor's turn. A member sends its renewals together, so this is enough for thousands of
@@ -112,7 +113,7 @@ struct Grant<'a> {
 
 impl Grants {
     fn of_homes(&self) -> MutexGuard<'_, BTreeMap<GroupId, usize>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Begins a grant at a home that has so many leases already; `None` if there are as many as there may be.
@@ -339,10 +340,7 @@ impl<P: Platform> Lessors<P> {
                 continue;
             }
             looked = time;
-            self.tasks
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .retain(|home, _| self.local.has(*home));
+            self.tasks.lock().retain(|home, _| self.local.has(*home));
             for home in self.homes() {
                 // If the queue is full, the lessor has begun.
                 self.inputs(home).try_push(LessorInput::Look, REQUESTS_MAX);
@@ -364,7 +362,7 @@ impl<P: Platform> Lessors<P> {
 
     fn time(&self) -> Now {
         let now = self.platform.now();
-        self.clock.lock().unwrap_or_else(PoisonError::into_inner).read(now)
+        self.clock.lock().read(now)
     }
 
     /// Answers a request of a member on behalf of its clients.
@@ -425,7 +423,7 @@ impl<P: Platform> Lessors<P> {
         let Ok(term) = self.local.led_term(home) else {
             return;
         };
-        let tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        let tasks = self.tasks.lock();
         if let Some(task) = tasks.get(&home) {
             let revoked = LessorInput::RevokedByClient { term, lease };
             task.0.try_push(revoked, REQUESTS_MAX);
@@ -472,7 +470,7 @@ impl<P: Platform> Lessors<P> {
     }
 
     pub(super) fn inputs(self: &Arc<Self>, home: GroupId) -> Arc<Queue<LessorInput>> {
-        let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tasks = self.tasks.lock();
         // A task that has panicked gets a successor.
         if tasks.get(&home).is_none_or(|task| task.0.is_closed()) {
             tasks.retain(|home, task| self.local.has(*home) && !task.0.is_closed());
@@ -630,7 +628,7 @@ impl<P: Platform> Lessors<P> {
         let command = encoded(&Command::Txn(txn));
         let answer = match retry.lock_wait(|| self.platform.now()) {
             Some(wait) => self.local.execute_in_turn(home, command, wait).await?,
-            None => self.local.execute(home, command).await?.0,
+            None => self.local.execute(home, command).await?,
         };
         match answer.result {
             Ok(_) => Ok(answer),

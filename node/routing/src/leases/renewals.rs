@@ -14,8 +14,9 @@ use althing_shard::map::Route;
 use althing_store::KeyspaceError;
 use althing_store::ops::LeaseId;
 use futures::channel::oneshot;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Renewals that wait for one home: all leases of a large keyspace, if its home has no leader for a while.
@@ -46,7 +47,7 @@ impl<P: Platform> Renewals<P> {
     }
 
     fn queues(&self) -> MutexGuard<'_, BTreeMap<GroupId, Batches<Waiting>>> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queues.lock()
     }
 
     /// Renews a lease.

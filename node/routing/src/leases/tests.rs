@@ -198,14 +198,14 @@ impl Replicas for Member {
         self.0.stores.get(&group).cloned()
     }
 
-    async fn propose(&self, group: GroupId, command: Bytes) -> Result<(CommandResult, ()), ReplicaError> {
+    async fn propose(&self, group: GroupId, command: Bytes) -> Result<CommandResult, ReplicaError> {
         self.0.proposed.fetch_add(1, Ordering::Relaxed);
         let command = decode_command(command).unwrap();
         let answer = apply(&self.0.stores[&group], command);
         if group == NEIGHBOUR {
             self.cut_home(None);
         }
-        Ok((answer, ()))
+        Ok(answer)
     }
 
     async fn catch_up(&self, _: GroupId, _: Footprint) -> Result<(), ReplicaError> {

@@ -47,15 +47,15 @@ struct Inner {
 
 impl Member {
     fn step(&self, text: impl Into<String>) {
-        self.0.steps.lock().unwrap().push(text.into());
+        self.0.steps.lock().push(text.into());
     }
 
     fn take_steps(&self) -> Vec<String> {
-        std::mem::take(&mut *self.0.steps.lock().unwrap())
+        std::mem::take(&mut *self.0.steps.lock())
     }
 
     fn keep(&self, group: GroupId, store: Arc<Mvcc<MemStore>>) {
-        self.0.stores.lock().unwrap().insert(group, store);
+        self.0.stores.lock().insert(group, store);
     }
 }
 
@@ -101,10 +101,10 @@ impl Replicas for Member {
     }
 
     fn store(&self, group: GroupId) -> Option<Arc<Store<Self>>> {
-        self.0.stores.lock().unwrap().get(&group).cloned()
+        self.0.stores.lock().get(&group).cloned()
     }
 
-    async fn propose(&self, _: GroupId, _: Bytes) -> Result<(CommandResult, ()), ReplicaError> {
+    async fn propose(&self, _: GroupId, _: Bytes) -> Result<CommandResult, ReplicaError> {
         unused()
     }
 
@@ -202,7 +202,7 @@ impl Lifecycle for Member {
 
     async fn clear_state(&self, group: GroupId) -> Result<(), LifecycleError> {
         self.step("the state is cleared");
-        self.0.stores.lock().unwrap().remove(&group);
+        self.0.stores.lock().remove(&group);
         Ok(())
     }
 

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The pools are apart, so that a keyspace's large requests and watches leave room for its small requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum ClientPool {
     /// Calls under way, with their messages if those are small.
     Calls,

@@ -11,9 +11,10 @@ use althing_store::KeyspaceError;
 use althing_store::ops::{KeyValue, OpResult, ShardResult};
 use bytes::Bytes;
 use futures::channel::oneshot;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// A response up to this size is not counted: its stream takes as much.
@@ -231,7 +232,7 @@ impl Drop for LinePlace<'_> {
 
 impl MemoryBudget {
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ledger.lock()
     }
 
     /// Changes the ledger, and lets in the requests that fit then.

@@ -209,7 +209,7 @@ fn a_keyspace_that_is_gone_is_forgotten_once_it_is_not_used() {
     assert!(Arc::ptr_eq(&tenant, &tenants.get(ORDERS)));
     drop(tenant);
     tenants.update(&none);
-    assert!(tenants.all.read().unwrap().is_empty());
+    assert!(tenants.all.read().is_empty());
 }
 
 #[test]

@@ -5,9 +5,10 @@ use super::{Share, Tenant, TenantConnection, Tenants};
 use althing_raft::ids::GroupId;
 use althing_shard::map::KeyspaceId;
 use althing_shard::tenancy::share_of;
+use parking_lot::RwLock;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 
 /// The buffers of a client's stream take as much memory as so many watches.
 const STREAM_WATCHES: usize = 12;
@@ -126,7 +127,7 @@ impl Tenants {
                 *held.entry(share.keyspace).or_default() += bytes;
             }
         }
-        let mut over_share = usage.over_share.write().unwrap_or_else(PoisonError::into_inner);
+        let mut over_share = usage.over_share.write();
         held.retain(|keyspace, bytes| {
             let is_over = *bytes
                 > if over_share.contains(keyspace) {
@@ -158,7 +159,7 @@ impl Tenants {
     #[must_use]
     pub fn over_share(&self) -> BTreeSet<KeyspaceId> {
         let over_share = self.usage.over_share.read();
-        over_share.unwrap_or_else(PoisonError::into_inner).clone()
+        over_share.clone()
     }
 
     /// Whether a keyspace is one of them. `keyspace` is called only if there are any.
@@ -166,7 +167,7 @@ impl Tenants {
         self.usage.any_over_share.load(Ordering::Relaxed) && {
             let keyspace = keyspace();
             let over_share = self.usage.over_share.read();
-            over_share.unwrap_or_else(PoisonError::into_inner).contains(&keyspace)
+            over_share.contains(&keyspace)
         }
     }
 }

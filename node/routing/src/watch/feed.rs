@@ -18,8 +18,9 @@ use althing_shard::watch::{Batch, FilterMark, Hub, Most, News, Place};
 use althing_store::ops::{KeyRange, Revision, Span};
 use althing_store::{ChangeQuery, Changes, ChangesEnd, KeyspaceError, Mvcc, StateStore};
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
 /// How long a feed goes on without watches: a client that lost its connection comes back within this time.
@@ -109,19 +110,19 @@ impl Feed {
     }
 
     pub(super) fn hold(&self) -> MutexGuard<'_, Hold> {
-        self.hold.lock().unwrap_or_else(PoisonError::into_inner)
+        self.hold.lock()
     }
 
     pub(super) fn read(&self) -> RwLockReadGuard<'_, State> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
+        self.state.read()
     }
 
     pub(super) fn write(&self) -> RwLockWriteGuard<'_, State> {
-        self.state.write().unwrap_or_else(PoisonError::into_inner)
+        self.state.write()
     }
 
     pub(super) fn resolving(&self) -> MutexGuard<'_, Resolving> {
-        self.resolving.lock().unwrap_or_else(PoisonError::into_inner)
+        self.resolving.lock()
     }
 
     /// Rings watches of the hub. Streams that serve other clients can read it meanwhile.

@@ -4,10 +4,11 @@ use crate::queue::within;
 use crate::watch::feed::Feed;
 use althing_raft::ids::GroupId;
 use althing_store::{Mvcc, StateStore};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::task::{Poll, Waker};
 
 /// Bytes of recent changes that all feeds of a member keep together: those of half a second under full load. Watches that
@@ -72,7 +73,7 @@ pub(super) struct Listener<'a> {
 }
 
 fn lock(listening: &Mutex<Listening>) -> MutexGuard<'_, Listening> {
-    listening.lock().unwrap_or_else(PoisonError::into_inner)
+    listening.lock()
 }
 
 impl Feeds {
@@ -124,12 +125,7 @@ impl Feeds {
         if self.listeners.load(Ordering::Relaxed) == 0 {
             return;
         }
-        let listening = self
-            .shards
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&group)
-            .cloned();
+        let listening = self.shards.read().get(&group).cloned();
         let Some(listening) = listening else { return };
         let (mut waiting, mut feeds) = (Vec::new(), Vec::new());
         {
@@ -158,7 +154,7 @@ impl Feeds {
 
     /// Hears of a shard's changes from now on.
     pub(super) fn listen(&self, group: GroupId) -> Listener<'_> {
-        let mut shards = self.shards.write().unwrap_or_else(PoisonError::into_inner);
+        let mut shards = self.shards.write();
         self.listeners.fetch_add(1, Ordering::Relaxed);
         let listening = Arc::clone(shards.entry(group).or_default());
         let (number, heard) = {
@@ -204,7 +200,7 @@ impl Listener<'_> {
 
 impl Drop for Listener<'_> {
     fn drop(&mut self) {
-        let mut shards = self.feeds.shards.write().unwrap_or_else(PoisonError::into_inner);
+        let mut shards = self.feeds.shards.write();
         let left = {
             let mut listening = lock(&self.listening);
             listening.parked.remove(&self.number);
@@ -260,9 +256,9 @@ mod tests {
         let feeds = Feeds::default();
         let (first, second) = (feeds.listen(GROUP), feeds.listen(GROUP));
         drop(first);
-        assert_eq!(feeds.shards.read().unwrap().len(), 1);
+        assert_eq!(feeds.shards.read().len(), 1);
         drop(second);
-        assert!(feeds.shards.read().unwrap().is_empty());
+        assert!(feeds.shards.read().is_empty());
         assert_eq!(feeds.listeners.load(Ordering::Relaxed), 0);
     }
 }

@@ -15,8 +15,9 @@ use althing_store::ops::{KeyRange, Revision};
 use althing_store::watch::SharedEvent;
 use althing_store::{Changes, ChangesEnd};
 use futures::channel::oneshot;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Reads of one shard under way: with a second one, the disk and this thread work at the same time.
@@ -109,7 +110,7 @@ impl Drop for Reader<'_> {
 
 impl History {
     fn reads(&self) -> MutexGuard<'_, Reads> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Adds a watch; `true` if a task must begin to read.

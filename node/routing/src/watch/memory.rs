@@ -11,7 +11,7 @@ use althing_raft::ids::GroupId;
 use althing_shard::watch::{Most, event_bytes};
 use althing_store::ops::Revision;
 use althing_store::{ChangeQuery, ChangesEnd, KeyspaceError, StoreError};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 /// Memory of a revision that is read before it is counted: a value of etcd's largest size and the one before it.
 pub(super) const REVISION_BYTES_MAX: usize = 4 << 20;
@@ -48,18 +48,14 @@ impl<P: Platform> Watches<P> {
 
     /// Notes a revision that feeds must begin behind.
     pub(super) fn leave_out(&self, group: GroupId, revision: Revision) {
-        let mut left_out = self.left_out.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut left_out = self.left_out.lock();
         left_out.retain(|group, _| self.platform.store(*group).is_some());
         let last = left_out.entry(group).or_default();
         *last = revision.max(*last);
     }
 
     pub(super) fn last_left_out(&self, group: GroupId) -> Option<Revision> {
-        self.left_out
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&group)
-            .copied()
+        self.left_out.lock().get(&group).copied()
     }
 
     /// Reserves memory for events; `None` if they can never fit.

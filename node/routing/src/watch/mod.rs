@@ -60,12 +60,13 @@ use althing_store::KeyspaceError;
 use althing_store::ops::{Revision, Span};
 use feed::Feed;
 use futures::channel::oneshot;
+use parking_lot::{Mutex, MutexGuard};
 use present::RevisionBounds;
 use pusher::ServedSubscriptions;
 use remote_feeds::RemoteFeeds;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Pause after a read or a question that failed: about the time in which a shard may get a new leader.
@@ -156,7 +157,7 @@ impl<P> Watches<P> {
     }
 
     fn feeds(&self) -> MutexGuard<'_, BTreeMap<(GroupId, Span), Arc<Feed>>> {
-        self.feeds.lock().unwrap_or_else(PoisonError::into_inner)
+        self.feeds.lock()
     }
 }
 

@@ -14,8 +14,9 @@ use althing_store::ops::{KeyRange, Revision};
 use althing_store::watch::{Event, WatchId};
 use althing_store::{Changes, KeyspaceError};
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// What a push has of one range, unless a single revision has more.
 const RANGE_CHANGES_MAX: Most = Most {
@@ -62,7 +63,7 @@ pub(super) struct ServedSubscriptions(Mutex<Served>);
 
 impl ServedSubscriptions {
     fn lock(&self) -> MutexGuard<'_, Served> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Adds one for as long as the result is kept, and ends the one that it replaces.

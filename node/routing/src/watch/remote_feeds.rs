@@ -9,8 +9,8 @@ use crate::watch::hold::Hold;
 use althing_raft::ids::{GroupId, Now};
 use althing_store::ops::Revision;
 use althing_store::{Mvcc, StateStore};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 /// A position is held for one to two windows after a feed has asked from there. Each is longer than a request may wait
@@ -34,7 +34,7 @@ impl RemoteFeeds {
     /// A feed asks for what comes after a revision. `true` if [`RemoteFeeds::end_window`] must be called from now on,
     /// after each window until it returns `false`.
     pub(super) fn keep<S: StateStore>(&self, group: GroupId, store: &Mvcc<S>, after: Revision, now: Now) -> bool {
-        let mut groups = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut groups = self.0.lock();
         let begins = !groups.contains_key(&group);
         let positions = groups.entry(group).or_default();
         if begins || after < positions.hold.position() {
@@ -50,7 +50,7 @@ impl RemoteFeeds {
 
     /// Lets go of the positions before the window that has ended. `false` if no feed has asked since.
     fn end_window<S: StateStore>(&self, group: GroupId, store: Option<&Mvcc<S>>, now: Now) -> bool {
-        let mut groups = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut groups = self.0.lock();
         let Some(positions) = groups.get_mut(&group) else {
             return false;
         };

@@ -14,8 +14,9 @@ use crate::watch::read::{ANSWER_TIMEOUT, NEWS_WAIT};
 use althing_raft::ids::Now;
 use althing_shard::watch::FilterMark;
 use althing_store::ops::{Revision, Span};
+use parking_lot::RwLockWriteGuard;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, RwLockWriteGuard};
 use std::time::Duration;
 
 /// Most different key ranges in a subscription. A kube-apiserver has about 60.

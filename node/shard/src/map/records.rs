@@ -67,20 +67,8 @@ pub struct MemberRecord {
 pub struct FeatureLevel(u32);
 
 impl FeatureLevel {
-    /// Batches of cross-shard transactions and of forwarded requests.
-    pub const BATCHES: Self = Self(1);
-    /// Forwarded batches also have ranges, and writes whose responses have keys.
-    pub const BATCHED_RANGES: Self = Self(2);
-    /// Keyspaces can be frozen ([`KeyspaceRecord::frozen`]).
-    pub const FREEZE: Self = Self(3);
-    /// Members know the [rows of tenants](crate::meta::tenants), and compact a shard that is being loaded.
-    pub const TENANTS: Self = Self(4);
-    /// A call between members may begin with the context of a trace.
-    pub const TRACES: Self = Self(5);
-    /// Members exchange vitals, relay calls, and record changes of a keyspace's users in its first shard.
-    pub const VITALS: Self = Self(6);
-    /// Members know departures and prepared loads, close a frozen shard in one step, and read one that is being loaded.
-    pub const MIGRATIONS: Self = Self(7);
+    /// That of 0.1.1, the earliest release beside which a member runs. Volumes may have lower ones.
+    pub const OLDEST_PEER: Self = Self(7);
     /// Tenants are closed to credentials and host names that are not theirs. The first level that a cluster
     /// [records](crate::meta::tenants::TenantRows::level).
     pub const CLOSED: Self = Self(8);

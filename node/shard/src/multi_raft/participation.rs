@@ -7,7 +7,6 @@ use althing_raft::io::{Input, Role};
 
 /// How far a replica takes part in its group. None of these can cost safety: Raft tolerates lost messages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub enum Participation {
     /// As any other.
     #[default]

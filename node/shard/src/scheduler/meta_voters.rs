@@ -27,8 +27,8 @@ pub fn meta_voters(state: &MetaState, seen: &Observed, now: Now, limits: &Limits
     };
     let promoted = || seen.members.iter().filter(|(_, member)| !member.is_learner);
     let is_large = promoted().filter(|(id, _)| is_active(id)).count() >= LARGE_CLUSTER_MIN;
-    let is_supported = promoted().all(|(_, member)| member.heard.is_some() && !member.needs_vote);
-    if !(seen.has_non_voters() || is_large && is_supported) {
+    let are_heard = promoted().all(|(_, member)| member.heard.is_some());
+    if !(seen.has_non_voters() || is_large && are_heard) {
         return None;
     }
     let view = View::new(seen, now, limits);
@@ -56,24 +56,16 @@ pub fn meta_voters(state: &MetaState, seen: &Observed, now: Now, limits: &Limits
             .collect(),
     );
     let is_silent = |member: &MemberId| view.is_silent_for(*member, limits.reach * SILENT_REACHES);
-    let needs_vote = |member: &MemberId| seen.members.get(member).is_some_and(|member| member.needs_vote);
-    let required: BTreeSet<MemberId> = candidates
-        .iter()
-        .copied()
-        .filter(needs_vote)
-        .chain([leader.member])
-        .collect();
     // The worst first. Every change lowers it, so votes never move back and forth.
     let cost = |voters: &BTreeSet<MemberId>| {
         (
-            required.difference(voters).count(),
             voters.len().abs_diff(wanted),
             voters.iter().filter(|voter| is_silent(voter)).count(),
             voters.iter().filter(|voter| !is_active(voter)).count(),
             placement.clashes(voters),
         )
     };
-    let mut voters = required.clone();
+    let mut voters = BTreeSet::from([leader.member]);
     while voters.len() < wanted {
         let best = candidates.difference(&voters).copied().min_by_key(|member| {
             let with = voters.iter().copied().chain([*member]).collect();

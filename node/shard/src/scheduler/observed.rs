@@ -103,8 +103,6 @@ pub struct MemberView {
     pub is_learner: bool,
     /// Whether it was promoted, and has given up its vote in the meta group. It is no learner then.
     pub is_non_voter: bool,
-    /// Whether it runs a release that serves only with a vote in the meta group.
-    pub needs_vote: bool,
     /// What its release understands; `None` until it has answered.
     pub features: Option<FeatureLevel>,
     /// Whether its volume or its memory has no room for what it can do without, such as retained history.

@@ -1,7 +1,6 @@
 //! The members' reports, by group.
 
 use crate::load::LoadHistory;
-use crate::map::FeatureLevel;
 use crate::map::KeyspaceId;
 use crate::meta::MetaState;
 use crate::scheduler::{GroupReport, Limits, MemberView, Observed};
@@ -78,14 +77,9 @@ impl<'a> View<'a> {
             };
             let live = shard.replicas.iter().copied().filter(|member| self.reachable(*member));
             let (over, roomy): (Vec<MemberId>, Vec<MemberId>) = live.partition(is_over);
-            // A member of an earlier release cannot pause its replica, and applies whatever its leader takes.
-            let is_needed = |member: &MemberId| {
-                roomy.len() <= shard.replicas.len() / 2
-                    || self.members()[member]
-                        .features
-                        .is_some_and(|level| level < FeatureLevel::VITALS)
-            };
-            found.extend(over.into_iter().find(is_needed).map(|member| (shard.keyspace, member)));
+            if roomy.len() <= shard.replicas.len() / 2 {
+                found.extend(over.first().map(|member| (shard.keyspace, *member)));
+            }
         }
         found
     }

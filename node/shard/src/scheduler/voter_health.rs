@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 
 /// A set of voters of which a group needs a majority.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct VoterHealth {
     /// The group.
     pub group: GroupId,

@@ -178,7 +178,6 @@ impl Rpc for Node {
 
 impl Replicas for Node {
     type Engine = MemStore;
-    type Timeline = ();
 
     fn me(&self) -> MemberId {
         self.simulation.world.borrow().machines[self.number].member
@@ -240,7 +239,7 @@ impl Replicas for Node {
         &self.tenants
     }
 
-    async fn propose(&self, group: GroupId, command: Bytes) -> Result<(CommandResult, ()), ReplicaError> {
+    async fn propose(&self, group: GroupId, command: Bytes) -> Result<CommandResult, ReplicaError> {
         let said = self.ask_multi_raft(|request, deadline| Event::Propose {
             request,
             group,
@@ -248,13 +247,11 @@ impl Replicas for Node {
             deadline,
         });
         match said.await? {
-            Said::Applied(result) => Ok((result, ())),
+            Said::Applied(result) => Ok(result),
             Said::Host(Err(refusal)) => Err(ReplicaError::Refused(refusal)),
             Said::Host(Ok(_)) => unreachable!("invariant: commands are answered by the state machine"),
         }
     }
-
-    fn trace(&self, _timeline: &()) {}
 
     async fn catch_up(&self, group: GroupId, footprint: Footprint) -> Result<(), ReplicaError> {
         let done = self.ask_for(|request, deadline| Event::Read {

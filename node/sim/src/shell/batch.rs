@@ -1,9 +1,9 @@
 //! Runs many seeds in parallel: each run is single-threaded and pure.
 
 use althing_sim::{Counts, Mark, Mutant, Report, Run, run};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
@@ -56,7 +56,7 @@ fn spread<T: Send, R: Send>(
             let (items, enough, work) = (&items, &enough, &work);
             scope.spawn(move || {
                 while !enough.load(Ordering::Relaxed) {
-                    let item = items.lock().expect("invariant: no panic while items are taken").next();
+                    let item = items.lock().next();
                     let Some(item) = item else { break };
                     if results.send(work(item)).is_err() {
                         break;

@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 
 /// Flags of `althing-node check-takeover`.
 #[derive(Args, Debug)]
-#[non_exhaustive]
 pub struct TakeoverCheckArgs {
     /// A file of `etcdctl snapshot save`, or the data directory of a stopped etcd, or a copy of that
     #[arg(value_name = "PATH")]

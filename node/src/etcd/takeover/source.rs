@@ -9,11 +9,12 @@ use crate::service::takeover_gate::{TakeoverNeeds, TakeoverOffer};
 use althing_api::pb::etcdserverpb::AlarmType;
 use althing_store::load::{BATCH_BYTES, Change, LeaseRow, LoadBatch};
 use althing_store::ops::LeaseId;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 #[derive(Debug)]
 pub(super) struct EtcdData {
@@ -120,16 +121,12 @@ impl EtcdData {
     }
 
     pub(super) fn rows(&self) -> Arc<EtcdRows> {
-        self.rows
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
-            .expect("invariant: released after the load")
+        self.rows.lock().clone().expect("invariant: released after the load")
     }
 
     /// Closes the database, so that deleting it frees its space.
     pub(super) fn release(&self) {
-        self.rows.lock().unwrap_or_else(PoisonError::into_inner).take();
+        self.rows.lock().take();
     }
 }
 

@@ -5,8 +5,9 @@
 //! written anew, or a link leads elsewhere (as Kubernetes does it).
 
 use crate::net::tls::files::Contents;
+use parking_lot::RwLock;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 /// What was made last.
 pub(crate) struct Latest<T>(RwLock<Arc<T>>);
@@ -17,11 +18,11 @@ impl<T> Latest<T> {
     }
 
     pub(super) fn get(&self) -> Arc<T> {
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.0.read())
     }
 
     pub(super) fn set(&self, value: T) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(value);
+        *self.0.write() = Arc::new(value);
     }
 }
 

@@ -15,12 +15,13 @@ use crate::net::socket::{DetachedSocket, Socket};
 use crate::net::tls::AdminCaller;
 use crate::net::tls::common_name::Subject;
 use althing_api::{CertificateKind, ClientCertificate};
+use parking_lot::{Mutex, MutexGuard};
 use rustls::Connection as Session;
 use socket2::SockRef;
 use std::io::{self, BufRead, Read, Write};
 use std::net::Shutdown;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 use tokio::io::ReadBuf;
@@ -157,7 +158,7 @@ impl TlsSocket {
     }
 
     fn shared(&self) -> MutexGuard<'_, Shared> {
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.lock()
     }
 
     /// Takes it off the event queue of its runtime.
@@ -165,7 +166,7 @@ impl TlsSocket {
     /// # Errors
     /// If the event queue refuses.
     pub(crate) fn detach(self) -> io::Result<DetachedTls> {
-        let mut shared = self.shared.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = self.shared.into_inner();
         shared.reader = None;
         if let Phase::Greeting(timer) = &mut shared.phase {
             // A timer belongs to its runtime too.
@@ -205,7 +206,7 @@ impl TlsSocket {
                     // One whose name cannot be read has not come this far.
                     let subject = Subject::of(certificate).unwrap_or_default();
                     self.certificate
-                        .verified_for(subject.common_name.as_deref(), subject.tenant_uid);
+                        .verified(subject.common_name.as_deref(), subject.tenant_uid);
                 }
             }
             Err(error) => {

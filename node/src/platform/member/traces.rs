@@ -11,7 +11,6 @@ use althing_routing::message::ShardRequest;
 use althing_routing::platform::Platform;
 use althing_routing::shard_map::ShardMap;
 use althing_shard::envelope::CommandId;
-use althing_shard::map::FeatureLevel;
 use althing_store::ops::Revision;
 use bytes::Bytes;
 use opentelemetry::trace::{SpanBuilder, SpanKind, Status, TraceContextExt};
@@ -44,11 +43,6 @@ pub(super) fn mark_failed(span: Option<&Context>, error: &impl ToString) {
 impl Member {
     fn shard_map(&self) -> Option<Arc<ShardMap>> {
         Some(self.0.here.get()?.upgrade()?.shard_map())
-    }
-
-    fn reads_traces(&self, member: MemberId) -> bool {
-        self.shard_map()
-            .is_some_and(|map| map.supports(FeatureLevel::TRACES, [&member]))
     }
 
     fn attributes(&self, group: GroupId) -> Vec<KeyValue> {
@@ -86,8 +80,8 @@ impl Member {
         ))
     }
 
-    pub(super) fn encode_call(&self, request: &ShardRequest, span: Option<&Context>, to: MemberId) -> Bytes {
-        match span.filter(|_| self.reads_traces(to)) {
+    pub(super) fn encode_call(request: &ShardRequest, span: Option<&Context>) -> Bytes {
+        match span {
             Some(span) => TracedCall::Request(request.encode()).encode(span),
             None => request.encode(),
         }
@@ -100,7 +94,7 @@ impl Member {
         let (parent, command) = (context_of(parent), (self.0.boot, request.0));
         let notice = TracedCall::Entry(group, command).encode(&parent);
         let voters = soft.config.voters.union(&soft.config.outgoing);
-        for voter in voters.filter(|voter| **voter != self.0.node.me && self.reads_traces(**voter)) {
+        for voter in voters.filter(|voter| **voter != self.0.node.me) {
             self.0.rpc.notify(*voter, notice.clone());
         }
         let forwarded = (soft.role != Role::Leader).then(|| self.0.clock.instant());

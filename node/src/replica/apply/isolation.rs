@@ -9,9 +9,9 @@ use althing_raft::ids::GroupId;
 use althing_routing::apply::{Applied, Batch};
 use althing_shard::Item;
 use althing_store::{ApplyItem, SledStore, StoreError};
+use parking_lot::MutexGuard;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::{MutexGuard, PoisonError};
 
 /// In unoptimised builds, tests make the put of a key fail: it panics, or ends the process, while the directory
 /// `ALTHING_TEST_FAULTS` has a file of that name.
@@ -88,7 +88,7 @@ impl Applier {
     }
 
     pub(super) fn parked(&self) -> MutexGuard<'_, BTreeMap<GroupId, Vec<Item>>> {
-        self.parked.lock().unwrap_or_else(PoisonError::into_inner)
+        self.parked.lock()
     }
 
     /// Takes the entries of a suspended group for another try. They come before all others of it.

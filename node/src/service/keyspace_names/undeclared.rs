@@ -1,8 +1,9 @@
 //! The undeclared host names under which a member serves the keyspace `default`.
 
 use althing_admin::host_names::{HostUse, IN_USE_SECONDS};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::time::Instant;
 
 /// Most names. A cluster has a handful, but clients may send any.
@@ -34,7 +35,7 @@ pub(super) struct ConnectionGuard {
 
 impl UndeclaredNames {
     fn entries(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// `None` if too many other names are in use.

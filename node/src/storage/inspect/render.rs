@@ -1,6 +1,7 @@
 //! The report as text.
 
 use super::{Found, GroupReport, Report};
+use bytesize::ByteSize;
 use std::fmt::Write;
 
 /// Segments that are shown one by one; of longer logs the first and the last ones.
@@ -13,21 +14,6 @@ pub fn render(report: &Report) -> String {
     // Writing to a string cannot fail.
     let _ = write(report, &mut out);
     out
-}
-
-fn size(bytes: u64) -> String {
-    let mut value = bytes as f64;
-    for unit in ["B", "KiB", "MiB", "GiB"] {
-        if value < 1024.0 {
-            return if unit == "B" {
-                format!("{bytes} B")
-            } else {
-                format!("{value:.1} {unit}")
-            };
-        }
-        value /= 1024.0;
-    }
-    format!("{value:.1} TiB")
 }
 
 fn write(report: &Report, out: &mut String) -> std::fmt::Result {
@@ -59,7 +45,7 @@ fn write(report: &Report, out: &mut String) -> std::fmt::Result {
             writeln!(
                 out,
                 "log       {}, {} segment(s), {} spare(s)",
-                size(wal.bytes),
+                ByteSize(wal.bytes),
                 wal.segments.len(),
                 wal.spares
             )?;
@@ -102,8 +88,8 @@ fn write(report: &Report, out: &mut String) -> std::fmt::Result {
                     out,
                     "  {:<21} {:>10} {:>10}  {:<23} {}{}",
                     segment.file,
-                    size(segment.bytes),
-                    size(segment.used),
+                    ByteSize(segment.bytes),
+                    ByteSize(segment.used),
                     records,
                     entries.join(", "),
                     if last { "  <- written to" } else { "" },
@@ -118,7 +104,7 @@ fn write(report: &Report, out: &mut String) -> std::fmt::Result {
 
     let state = &report.state;
     match &state.marker {
-        Found::Read(marker) => writeln!(out, "state     {}, marker {marker:?}", size(state.bytes))?,
+        Found::Read(marker) => writeln!(out, "state     {}, marker {marker:?}", ByteSize(state.bytes))?,
         Found::Missing => writeln!(out, "state     none, or its creation was cut short (no marker)")?,
         Found::Problem(problem) => writeln!(out, "state     BROKEN: the marker cannot be read: {problem}")?,
     }
@@ -164,7 +150,7 @@ fn write_group(group: &GroupReport, out: &mut String) -> std::fmt::Result {
                     .map_or_else(String::new, |revision| format!(" (compacted at {revision})")),
                 state.keys,
                 state.rows,
-                size(state.bytes),
+                ByteSize(state.bytes),
             )?;
             for member in &state.members {
                 writeln!(

@@ -7,13 +7,14 @@ use crate::mailbox::Mailbox;
 use crate::telemetry::metrics::{Metrics, Peer};
 use crate::transport::frame_io::{READ_BUFFER_BYTES, WireError, read_frame};
 use crate::transport::handshake::Handshake;
-use crate::transport::peers::{BACKOFF_MAX, BACKOFF_MIN, Peers, no_sign_of_life};
+use crate::transport::peers::{Peers, no_sign_of_life, reconnect_waits};
 use althing_raft::ids::{MemberId, Now};
 use althing_shard::frame::{Frame, Purpose};
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::runtime::Handle;
@@ -179,7 +180,7 @@ impl Connection {
     /// Connects for the first call, and again after the connection broke, until the queue is closed.
     async fn run(self, queue: Arc<Queue>) {
         let (peers, peer) = (&self.peers, self.peer);
-        let mut backoff = BACKOFF_MIN;
+        let mut backoff = reconnect_waits();
         while let Some(first) = queue.next().await {
             let connected = match peers.address(peer) {
                 Some(address) => tokio::select! {
@@ -191,7 +192,7 @@ impl Connection {
             match connected {
                 Ok(mut socket) => {
                     tracing::debug!(%peer, "connected to a peer for RPC");
-                    backoff = BACKOFF_MIN;
+                    backoff = reconnect_waits();
                     let (reader, writer) = socket.split();
                     let heard = AtomicU64::new(self.clock.now().0);
                     // A frozen process closes no connection. The calls that it has fail here, so that their callers ask other members.
@@ -209,7 +210,7 @@ impl Connection {
                     tracing::debug!(%peer, reason, "cannot connect to a peer for RPC");
                     fail(peer, first, &reason);
                     // Calls fail at once meanwhile, so that their callers ask another member instead of waiting.
-                    let pause = tokio::time::sleep(backoff);
+                    let pause = tokio::time::sleep(backoff.next().unwrap_or_default());
                     tokio::pin!(pause);
                     loop {
                         tokio::select! {
@@ -220,7 +221,6 @@ impl Connection {
                             },
                         }
                     }
-                    backoff = (backoff * 2).min(BACKOFF_MAX);
                 }
             }
         }
@@ -337,7 +337,7 @@ fn fail(peer: MemberId, parcels: Vec<RpcMessage<Sending>>, reason: &str) {
 }
 
 fn lock(awaited: &Mutex<Awaited>) -> MutexGuard<'_, Awaited> {
-    awaited.lock().unwrap_or_else(PoisonError::into_inner)
+    awaited.lock()
 }
 
 #[cfg(test)]

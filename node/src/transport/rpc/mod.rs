@@ -26,8 +26,9 @@ use althing_raft::ids::MemberId;
 use async_trait::async_trait;
 use bytes::Bytes;
 use client::{Connection, Link};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 /// Calls under way to one peer: what a node's clients may ask of another node's shards at one time, with as many again to spare.
@@ -223,7 +224,7 @@ impl RpcClient {
 
     fn link(&self, to: MemberId) -> Result<Arc<Link>, RpcError> {
         let known = self.peers.address(to).is_some();
-        let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.links.lock();
         if links.closed {
             return Err(RpcError::Stopped);
         }
@@ -264,7 +265,7 @@ impl RpcClient {
 
     /// Ends all connections; calls under way fail, and so does every later one.
     pub(crate) fn close(&self) {
-        let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.links.lock();
         links.closed = true;
         links.all.clear();
     }

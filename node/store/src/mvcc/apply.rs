@@ -240,20 +240,8 @@ impl<S: StateStore> Mvcc<S> {
         Some((state.record.meta.clone(), state.pending.is_full()))
     }
 
-    /// As `apply_behind`, for a thread that must not wait: `None`, with nothing applied, if another thread holds the
+    /// As [`Mvcc::apply_awaited`], for a thread that must not wait: `None`, with nothing applied, if another thread holds the
     /// locks and has not lent them, a command needs a row from the engine, or the batch ends with a split or merge.
-    ///
-    /// # Errors
-    /// As `apply_behind`.
-    pub fn try_apply_behind(
-        &self,
-        items: &[ApplyItem],
-        applied: SnapshotMeta,
-    ) -> Result<Option<Vec<Option<CommandResult>>>, StoreError> {
-        self.try_apply_awaited(items, applied, &|_| true)
-    }
-
-    /// As `try_apply_behind`, with `is_awaited` as in [`Mvcc::apply_awaited`].
     ///
     /// # Errors
     /// As `apply_behind`.
@@ -536,7 +524,7 @@ mod tests {
         let mvcc = Mvcc::open(MemStore::default(), GroupId::FIRST_SHARD).unwrap();
         let (before, meta) = (mvcc.applied(), next(&mvcc));
         let items = [ApplyItem::Noop];
-        let apply = || mvcc.try_apply_behind(&items, meta.clone()).unwrap();
+        let apply = || mvcc.try_apply_awaited(&items, meta.clone(), &|_| true).unwrap();
         let range = Range::of(KeyRange::Single(Bytes::from_static(b"k")));
 
         let writer = mvcc.writer();

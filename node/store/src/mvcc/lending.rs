@@ -1,7 +1,7 @@
 //! Lets the event loop apply entries while a step of [`Mvcc::compact_step`] waits for the state store.
 //!
 //! A step that deletes rows or saves the index holds the writer's lock for some milliseconds, most of them in one call of the state
-//! store. A put would wait for that. So the step lends its lock to [`Mvcc::try_apply_behind`] during the call. Splits, snapshots and
+//! store. A put would wait for that. So the step lends its lock to [`Mvcc::try_apply_awaited`] during the call. Splits, snapshots and
 //! [`Mvcc::write_out`] still wait.
 
 use crate::mvcc::apply::free;

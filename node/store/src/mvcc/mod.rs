@@ -3,7 +3,7 @@
 //! Rows are keyed by revision; an index in memory lists each key's rows, as in etcd. One thread writes (`apply`,
 //! `compact_step`, `bootstrap`, `install`); any thread reads. A reader holds the index's lock only while it lists rows,
 //! not while it fetches them; the writer holds it only to add finished changes. Another thread may call
-//! `try_apply_behind`, also in the middle of a `compact_step` (`lending.rs`).
+//! `try_apply_awaited`, also in the middle of a `compact_step` (`lending.rs`).
 
 mod apply;
 mod changes;

@@ -15,7 +15,6 @@ const VERSION: u8 = 1;
 
 /// The rows that a replica asks for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct RowQuery {
     /// The first revision.
     pub from: i64,

@@ -1,7 +1,7 @@
 //! Where a restore or an import puts its keys: into a stage, or into the keyspace itself where there can be none.
 
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use althing_admin::load::OPEN_KEYSPACE;
 use althing_admin::staging::{FreezeRequest, LoadPhase, StageRequest};
@@ -19,26 +19,12 @@ use super::reach::Reach;
 use super::stages::{Stages, new_key, open_stage, swap_unsaved};
 use crate::error::Error;
 
-/// For how long a new cluster may take to find that all its members know staged loads.
-pub(super) const FEATURE_WAIT: Duration = Duration::from_secs(10);
 pub(super) const LIST_PAUSE: Duration = Duration::from_millis(250);
 
-/// The tenants of the cluster that is loaded.
-pub(super) async fn tenants(reach: &Reach, needs_stages: bool) -> Result<TenantList, Error> {
-    let (target, began) = (reach.target()?, Instant::now());
-    loop {
-        let (list, is_listed) = target.tenants().await?;
-        if list.is_upgraded || !is_listed || !needs_stages || began.elapsed() > FEATURE_WAIT {
-            return Ok(list);
-        }
-        tokio::time::sleep(LIST_PAUSE).await;
-    }
-}
-
-/// As [`tenants`], for a load of one keyspace. It refuses `default` if the client ports lead to another.
+/// The tenants, for a load of one keyspace. It refuses `default` if the client ports lead to another.
 pub(super) async fn tenants_for_one(reach: &Reach) -> Result<TenantList, Failure> {
     let is_default = reach.keyspace == DEFAULT_KEYSPACE;
-    let list = tenants(reach, !is_default).await?;
+    let list = reach.target()?.tenants().await?;
     if is_default
         && list.tenants.len() > 1
         && let Some(id) = reach.answering_keyspace().await
@@ -66,13 +52,17 @@ pub(super) fn is_staged(list: &TenantList, keyspace: &str) -> bool {
     let is_closed = list
         .named(keyspace)
         .is_some_and(|tenant| tenant.phase == TenantPhase::Loading);
-    list.is_upgraded && keyspace != DEFAULT_KEYSPACE && !(is_closed && Notes::exist(&list.cluster, keyspace))
+    keyspace != DEFAULT_KEYSPACE && !(is_closed && Notes::exist(&list.cluster, keyspace))
 }
 
 pub(super) fn stage_request(list: &TenantList, keyspace: &str, uid: Option<String>) -> Result<StageRequest, Error> {
-    let mut request = StageRequest::default();
-    (request.keyspace, request.key, request.uid) = (keyspace.to_owned(), new_key()?, uid);
-    request.replaces = list.named(keyspace).map(|tenant| tenant.keyspace_id);
+    let request = StageRequest {
+        keyspace: keyspace.to_owned(),
+        key: new_key()?,
+        uid,
+        replaces: list.named(keyspace).map(|tenant| tenant.keyspace_id),
+        ..StageRequest::default()
+    };
     Ok(request)
 }
 
@@ -82,7 +72,7 @@ pub(super) async fn check_login(target: &AdminTarget, need: LoginNeed, no_login_
     if !needs_login || need == LoginNeed::WithUsers {
         return Ok(needs_login);
     }
-    let why = if !target.tenants().await?.0.is_closed_by_default() {
+    let why = if !target.tenants().await?.is_closed_by_default() {
         "the keys needed a login, their users do not come along, and members before 0.2.0 may serve them to everybody\n  \
          finish the upgrade. If the keys need no login here, or the keyspace asks for one already, add --no-login-needed, \
          or the field noLoginNeeded"
@@ -166,8 +156,10 @@ impl Destination {
         let Self::Staged(stage) = self else {
             return Ok((revision, clients));
         };
-        let mut freeze = FreezeRequest::default();
-        freeze.keep_users = true;
+        let freeze = FreezeRequest {
+            keep_users: true,
+            ..FreezeRequest::default()
+        };
         let revision = swap_unsaved(stage, freeze, keyspace).await?;
         Ok((revision, if stage.has_logins() { Clients::Users } else { clients }))
     }

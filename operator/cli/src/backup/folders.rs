@@ -52,5 +52,5 @@ pub(super) fn restored_uid(folder: &Folder, cluster: &str, list: &TenantList, ke
     let is_itself = name_of(folder.name()) == keyspace && keyspace != DEFAULT_KEYSPACE && !is_test;
     folder
         .uid(cluster)
-        .filter(|uid| is_itself && list.is_upgraded && list.tenants.iter().all(|tenant| tenant.uid != *uid))
+        .filter(|uid| is_itself && list.tenants.iter().all(|tenant| tenant.uid != *uid))
 }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use althing_backup::manifest::Mark;
 use axum::routing::get;
 use axum::{Json, Router};
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
@@ -58,7 +59,7 @@ pub(super) struct FollowerStatus(Arc<Mutex<FollowerState>>);
 
 impl FollowerStatus {
     pub(super) fn state(&self) -> MutexGuard<'_, FollowerState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Has the fields of a finished backup's report.

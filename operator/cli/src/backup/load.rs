@@ -98,10 +98,13 @@ impl RestoreRun<'_> {
         let (args, keyspace, meter) = (self.args, &reach.keyspace, Meter::new("loading"));
         let report = |progress| meter.show(progress);
         let (reader, clusters) = (self.reader(folder, &report), folder.clusters());
-        let mut options = RestoreOptions::default();
-        (options.history, options.own_cluster, options.clusters) =
-            (history, Some(list.cluster.as_str()), Some(&clusters));
-        options.owns_prefix = args.owns_prefix;
+        let mut options = RestoreOptions {
+            history,
+            own_cluster: Some(list.cluster.as_str()),
+            clusters: Some(&clusters),
+            owns_prefix: args.owns_prefix,
+            ..RestoreOptions::default()
+        };
         let is_staged = destination::is_staged(list, keyspace);
         let (found, need) = match reader.find(point, options).await {
             // Its first run was checked, and its note chooses the backups.
@@ -150,7 +153,7 @@ impl RestoreRun<'_> {
             note: &|place| notes.write(place),
             ..reader
         };
-        let (mut restored, history) = reader.run_with(point, place, destination.target(), options).await?;
+        let (mut restored, history) = reader.run(point, place, destination.target(), options).await?;
         notes.end()?;
         (restored.revision, restored.clients) =
             destination.serve(keyspace, restored.revision, restored.clients).await?;

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use super::failure::Failure;
 use super::load::RestoreRun;
 use super::reach::Reach;
-use super::{destination, folders, sum};
+use super::{folders, sum};
 use crate::error::Error;
 
 /// Each load waits some seconds for the scheduler. This is half of the stages that a cluster takes.
@@ -79,7 +79,7 @@ async fn present(reach: &Reach) -> Result<Vec<KeyspaceStatus>, Error> {
     let mut present = Vec::new();
     for _ in 0..REPORT_ROUNDS {
         let target = reach.target()?;
-        let (list, _) = target.tenants().await?;
+        let list = target.tenants().await?;
         present = target.members.keyspaces().await?;
         present.retain(|keyspace| {
             list.named(&keyspace.name)
@@ -223,7 +223,7 @@ pub(super) async fn restore(run: &RestoreRun<'_>, reach: &Reach, point: Point) -
         key,
         stages,
     } = *run;
-    let tenants = destination::tenants(reach, true).await?;
+    let tenants = reach.target()?.tenants().await?;
     let (url, own) = (&args.place.url, &tenants.cluster);
     let history = history(storage, url, (args.history.as_deref(), Some(own)), time_of(point)).await?;
     let cluster = history.cluster.as_str();
@@ -234,14 +234,12 @@ pub(super) async fn restore(run: &RestoreRun<'_>, reach: &Reach, point: Point) -
             .as_ref()
             .ok()
             .and_then(|(folder, _)| folders::restored_uid(folder, cluster, &tenants, &load.reach.keyspace));
-        load.reach.target()?.close_for(load.layout.clone(), uid).await?;
+        load.reach.target()?.close(load.layout.clone(), uid).await?;
         Ok(())
     };
     let loads = close_pending(list, close).await?;
-    let tenants = destination::tenants(reach, false).await?;
-    if tenants.is_upgraded {
-        record_orders(&history, storage, reach).await?;
-    }
+    let tenants = reach.target()?.tenants().await?;
+    record_orders(&history, storage, reach).await?;
     let restore = async |load: &PendingLoad| {
         let restored = match &load.backup {
             Ok((folder, point)) => run.restore(&load.reach, &tenants, folder, *point, Some(cluster)).await,

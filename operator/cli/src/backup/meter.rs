@@ -1,10 +1,10 @@
 //! Shows how far a piece of work is: a line that changes on a terminal, and otherwise a line now and then.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use althing_backup::work::Progress;
 use indicatif::{HumanBytes, HumanCount, ProgressBar};
+use parking_lot::Mutex;
 
 use crate::ui::spinner;
 
@@ -50,7 +50,7 @@ impl Meter {
             self.bar.set_message(line(self.what, progress, self.began.elapsed()));
             return;
         }
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut told = self.told.lock();
         if told.elapsed() >= LINE {
             *told = Instant::now();
             eprintln!("{}", line(self.what, progress, self.began.elapsed()));

@@ -22,7 +22,7 @@ use serde_json::json;
 
 use self::from_cluster::Caller;
 use super::args::{Members, Migrate};
-use super::destination::{FEATURE_WAIT, LIST_PAUSE};
+use super::destination::LIST_PAUSE;
 use super::failure::Failure;
 use super::import::cutover::{FOREIGN_FENCE, UNSTOPPED};
 use super::meter::say_if_slow;
@@ -84,24 +84,6 @@ fn of_other_source(cluster: &str) -> Failure {
     Failure::new(format!(
         "a migration from another source, the cluster {cluster}, was interrupted in its switch\n  finish or cancel that one first"
     ))
-}
-
-/// The state, once all members know migrations. Those of a new cluster take a moment to tell.
-async fn supported(end: &AdminTarget) -> Result<MigrationState, Failure> {
-    let began = tokio::time::Instant::now();
-    loop {
-        let state = end.migration().await?;
-        if state.is_supported {
-            return Ok(state);
-        }
-        if began.elapsed() > FEATURE_WAIT {
-            return Err(Failure::new(format!(
-                "a member of cluster {} runs a release without migrations\n  finish its upgrade",
-                state.cluster
-            )));
-        }
-        tokio::time::sleep(LIST_PAUSE).await;
-    }
 }
 
 impl MigrationSource {
@@ -214,7 +196,7 @@ impl Migration<'_> {
     }
 
     async fn migrate(&self, source: &MigrationSource) -> Result<(), Failure> {
-        let state = say_if_slow(supported(&self.target), "waits for the target's members; check --admin").await?;
+        let state = say_if_slow(self.target.migration(), "waits for the target's members; check --admin").await?;
         if self.is_in(&state, OrderState::Failed) {
             return Err(Failure::refusal("this migration was cancelled"));
         }

@@ -1,11 +1,11 @@
 //! Notes how far a load is, so that the same command goes on after an interruption.
 
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use althing_backup::target::admin::AdminTarget;
 use althing_backup::work::witness::Witness;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -109,7 +109,7 @@ impl Notes {
 
     /// Notes a place, if the last note is old enough or lacks the witness.
     pub(super) fn write<P: Serialize>(&self, place: &P) {
-        let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut written = self.written.lock();
         let witness = self.witness();
         if written.is_some_and(|(time, had_witness)| time.elapsed() < EVERY && had_witness == witness.is_some()) {
             return;
@@ -127,7 +127,7 @@ impl Notes {
     }
 
     pub(super) fn witness(&self) -> Option<Witness> {
-        self.witness.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.witness.lock().clone()
     }
 
     /// Forgets a load that has ended.

@@ -1,7 +1,7 @@
 //! Finds the members that a command means, and connects to them.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use althing_admin::KeyspaceRequest;
@@ -10,6 +10,7 @@ use althing_backup::target::admin::AdminTarget;
 use althing_backup::target::members::Members as Admins;
 use althing_backup::tls::Tls;
 use althing_crds::names::DEFAULT_KEYSPACE;
+use parking_lot::Mutex;
 use tonic::transport::Channel;
 
 use super::args::{Members, SourceLogin};
@@ -189,7 +190,7 @@ impl Reach {
             return Vec::new();
         };
         let listed = tokio::time::timeout(OPTIONAL_TIMEOUT, target.tenants()).await;
-        let tenants = listed.into_iter().flatten().flat_map(|(list, _)| list.tenants);
+        let tenants = listed.into_iter().flatten().flat_map(|list| list.tenants);
         tenants
             .filter(super::save_all::needs_backup)
             .map(|tenant| tenant.name)
@@ -233,7 +234,7 @@ impl Reach {
         if self.as_admin {
             match source.clone().with_admin(members, self.keyspace.clone()).await {
                 Ok(source) => return Ok(source),
-                // Members of an earlier release give none, and a keyspace without users needs none.
+                // A keyspace without users needs none.
                 Err(error) if self.user.is_none() => {
                     eprintln!("warning: no login by the admin API: {error}")
                 }
@@ -262,7 +263,7 @@ impl Reach {
 
     fn admin_ports(&self) -> Result<Admins, Error> {
         let current = self.certificates.current();
-        let mut pool = self.admin_pool.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pool = self.admin_pool.lock();
         if let Some((_, members)) = pool.as_ref().filter(|(used, _)| is_same(used, &current)) {
             return Ok(members.clone());
         }

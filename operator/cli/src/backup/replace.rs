@@ -33,8 +33,6 @@ use crate::error::Error;
 const CONCURRENT_LISTINGS_MAX: usize = 16;
 /// The holder of all orders that are given without --holder.
 const BY_HAND: &str = "cli";
-/// For the end of an upgrade: a rollout of five members takes a few minutes.
-const UPGRADE_WAIT: Duration = Duration::from_secs(600);
 /// For a keyspace that is being created or dropped.
 const KEYSPACE_WAIT: Duration = Duration::from_secs(30);
 /// For a response of the keyspace, before --force gives its keys up: several elections.
@@ -53,9 +51,12 @@ pub(super) async fn roll_back(
         ));
     }
     let list = settled_tenants(&target).await?;
-    let mut order = Order::default();
-    (order.keyspace, order.id) = (keyspace.to_owned(), save_as.to_owned());
-    order.holder = args.holder.as_deref().unwrap_or(BY_HAND).to_owned();
+    let order = Order {
+        keyspace: keyspace.to_owned(),
+        id: save_as.to_owned(),
+        holder: args.holder.as_deref().unwrap_or(BY_HAND).to_owned(),
+        ..Order::default()
+    };
     let done = || {
         Ok((
             format!("{keyspace} is rolled back already"),
@@ -78,9 +79,12 @@ pub(super) async fn roll_back(
     let meter = Meter::new("loading");
     let report = |progress| meter.show(progress);
     let (reader, clusters) = (run.reader(&folder, &report), folder.clusters());
-    let mut options = RestoreOptions::default();
-    (options.history, options.own_cluster, options.clusters) =
-        (args.history.as_deref(), Some(list.cluster.as_str()), Some(&clusters));
+    let mut options = RestoreOptions {
+        history: args.history.as_deref(),
+        own_cluster: Some(list.cluster.as_str()),
+        clusters: Some(&clusters),
+        ..RestoreOptions::default()
+    };
     let (history, need) = reader.find(point, options).await?;
     let needs_login = check_login(&target, need, args.no_login_needed).await?;
     (options.history, options.skips_history) = (Some(history.as_str()), true);
@@ -115,11 +119,13 @@ pub(super) async fn roll_back(
     (request.order, request.needs_login) = (Some(order), needs_login);
     let stage = run.stages.add(reach, false)?;
     open_stage(&stage, &request).await?;
-    let (mut restored, _) = reader.run_with(point, None, &*stage, options).await?;
+    let (mut restored, _) = reader.run(point, None, &*stage, options).await?;
     drop(meter);
 
-    let mut freeze = FreezeRequest::default();
-    (freeze.keep_users, freeze.force) = (true, args.force);
+    let freeze = FreezeRequest {
+        keep_users: true,
+        force: args.force,
+    };
     let swap = Swap {
         run,
         target: &target,
@@ -146,25 +152,18 @@ pub(super) async fn roll_back(
 
 /// The tenants, once the keyspace can be replaced.
 async fn settled_tenants(target: &AdminTarget) -> Result<TenantList, Failure> {
-    let (began, mut told) = (Instant::now(), None);
+    let began = Instant::now();
     loop {
-        let (list, _) = target.tenants().await?;
+        let list = target.tenants().await?;
         let phase = list.named(&target.keyspace).map(|tenant| tenant.phase);
-        let (wait, awaited) = if !list.is_upgraded {
-            (UPGRADE_WAIT, "all members are upgraded")
-        } else if matches!(phase, Some(TenantPhase::Creating | TenantPhase::Dropping)) {
-            (KEYSPACE_WAIT, "the keyspace is no longer being created or dropped")
-        } else {
+        if !matches!(phase, Some(TenantPhase::Creating | TenantPhase::Dropping)) {
             return Ok(list);
-        };
-        if began.elapsed() > wait {
+        }
+        if began.elapsed() > KEYSPACE_WAIT {
             return Err(Failure::new(format!(
-                "{} cannot be replaced yet; nothing was changed\n  run this again when {awaited}",
+                "{} cannot be replaced yet; nothing was changed\n  run this again when the keyspace is no longer being created or dropped",
                 target.keyspace
             )));
-        }
-        if told.replace(awaited) != Some(awaited) {
-            eprintln!("waits until {awaited}");
         }
         tokio::time::sleep(LIST_PAUSE).await;
     }
@@ -255,7 +254,7 @@ impl Swap<'_> {
             report: &|progress| meter.show(progress),
         };
         // A run of an earlier release may have left it frozen, and a new leader then cannot list its leases.
-        self.target.set_frozen(false).await?;
+        self.target.thaw().await?;
         let mut stored = backups.stored().await?;
         backups.full(&mut stored).await?;
         warn_of_lost_keys(source, &meter);

@@ -315,7 +315,7 @@ impl BackupRun<'_> {
         };
         let backups = self.backups(&source, &folder, &report);
         let ended = tokio::select! {
-            ended = backups.follow_in_turns(&self.turns, rhythm, &warn, &saved) => ended,
+            ended = backups.follow(&self.turns, rhythm, &warn, &saved) => ended,
             never = watch_oldest => never,
         };
         let present = async { reach.source().await.ok()?.head().await.ok() };
@@ -471,9 +471,12 @@ async fn check_keyspace(
         report: &|progress| meter.show(progress),
         note: &|_| {},
     };
-    let mut options = RestoreOptions::default();
-    (options.history, options.clusters) = (history, Some(&clusters));
-    let (found, history) = restore.run_with(Point::Latest, None, &Nowhere, options).await?;
+    let options = RestoreOptions {
+        history,
+        clusters: Some(&clusters),
+        ..RestoreOptions::default()
+    };
+    let (found, history) = restore.run(Point::Latest, None, &Nowhere, options).await?;
     drop(meter);
     let (changes, bytes) = (found.progress.changes, found.progress.bytes);
     let lacks_users = found.clients == Clients::Unchecked;

@@ -44,7 +44,7 @@ pub(super) fn needs_backup(tenant: &TenantInfo) -> bool {
 
 /// The tenants that belong into a backup. `default` is first: its backup shows that the location is this cluster's.
 async fn present(cluster: &AdminTarget) -> Result<TenantList, Error> {
-    let (mut list, _) = cluster.tenants().await?;
+    let mut list = cluster.tenants().await?;
     list.tenants.retain(needs_backup);
     list.tenants.sort_by_key(|tenant| tenant.name != DEFAULT_KEYSPACE);
     if list

@@ -9,6 +9,8 @@ use althing_admin::staging::{EXPIRY_SECONDS, FreezeRequest, LoadPhase, StageRequ
 use althing_backup::target::stage::Stage;
 use althing_backup::{BackupError, Revision};
 use futures::future::join_all;
+use procfs_core::FromRead;
+use procfs_core::process::Status;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::failure::Failure;
@@ -100,11 +102,8 @@ impl Stages {
 
 /// Whether SIGHUP would end this process. Under `nohup` it does not, and a handler would undo that.
 fn ends_at_hangup() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let ignored = ignored.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
     // The lowest bit is that of signal 1.
-    ignored.is_some_and(|mask| mask & 1 == 0)
+    Status::from_file("/proc/self/status").is_ok_and(|status| status.sigign & 1 == 0)
 }
 
 fn listen(kind: SignalKind) -> Result<Signal, Failure> {

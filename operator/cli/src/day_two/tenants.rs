@@ -28,7 +28,7 @@ async fn read<'a>(members: &'a Members, cluster: &str) -> Result<(&'a Member, Te
     };
     let listed = member.tenants().await.map_err(|why| {
         Error::DayTwo(format!(
-            "{} lists no tenants: {why}\n  members of 0.1.0 know none; `althing status {cluster}` shows the members",
+            "{} lists no tenants: {why}\n  `althing status {cluster}` shows the members",
             member.name
         ))
     })?;

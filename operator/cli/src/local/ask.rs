@@ -1,13 +1,13 @@
 //! Client of the HTTP admin API of members on this machine.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use althing_admin::client::{AdminClient, AdminError};
-use althing_admin::conditions::{Conditions, MemberCondition, legacy};
-use althing_admin::tenants::{self, TenantList};
+use althing_admin::conditions::{Conditions, MemberCondition};
+use althing_admin::tenants::TenantList;
 use althing_admin::{LayoutStatus, MemberList, NodeStatus};
+use parking_lot::Mutex;
 
 use super::action::Ask;
 
@@ -20,7 +20,7 @@ pub(crate) struct Asker {
 
 impl Asker {
     fn client(&self, admin_url: &str) -> Result<AdminClient, AdminError> {
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.lock();
         if let Some(client) = clients.get(admin_url) {
             return Ok(client.clone());
         }
@@ -46,13 +46,17 @@ impl Asker {
         self.client(admin_url)?.layout().await
     }
 
-    /// Reads the conditions of keyspaces from the leader whose shard map this is.
-    pub(crate) async fn keyspace_conditions(&self, admin_url: &str, layout: &LayoutStatus) -> Conditions {
-        let listed = async { self.client(admin_url)?.conditions().await }.await;
-        listed.unwrap_or_else(|_| legacy::of_keyspaces(&layout.keyspaces))
+    /// Reads the shard map, and then the tenants and the conditions of keyspaces, from the leader.
+    pub(crate) async fn tenants(&self, admin_url: &str) -> Result<(LayoutStatus, TenantList, Conditions), AdminError> {
+        let client = self.client(admin_url)?;
+        Ok((
+            client.layout().await?,
+            client.tenants().await?,
+            client.conditions().await?,
+        ))
     }
 
-    /// Reads a member's own conditions; `None` if it is too old for that, or silent.
+    /// Reads a member's own conditions; `None` if it is silent.
     pub(crate) async fn member_conditions(&self, admin_url: &str, within: Duration) -> Option<Vec<MemberCondition>> {
         let client = self.client(admin_url).ok()?;
         Some(
@@ -62,18 +66,6 @@ impl Asker {
                 .ok()?
                 .member,
         )
-    }
-
-    /// Reads the tenants from the leader whose shard map this is.
-    pub(crate) async fn tenants(&self, admin_url: &str, layout: &LayoutStatus) -> Option<TenantList> {
-        let client = self.client(admin_url).ok()?;
-        match client.tenants().await {
-            Err(error) if error.unknown_path() => {
-                let cluster = client.status().await.ok()?.cluster_id?;
-                Some(tenants::legacy::of_keyspaces(&cluster, &layout.keyspaces))
-            }
-            listed => listed.ok(),
-        }
     }
 
     /// Requests a change. Each request names the expected state, so a lost answer does no harm.

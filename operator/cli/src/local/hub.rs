@@ -1,11 +1,12 @@
 //! The state that the supervisor's workers share with its control socket: declarations and observations.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use althing_crds::{DeletionPolicy, RaftCluster, RaftClusterStatus, ShardLayout, ShardLayoutStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 use super::declared::{self, All, Change, Declared};
@@ -74,7 +75,7 @@ impl Hub {
 
     fn state(&self) -> MutexGuard<'_, State> {
         // Each change below leaves a complete state at every step, so a panic elsewhere does not damage it.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub(crate) fn layout(&self) -> &Layout {

@@ -15,7 +15,7 @@ use althing_plan::grace::ConditionHistory;
 use althing_plan::layout::ownership::{LayoutClaim, rivals};
 use althing_plan::layout::tenant::Binding;
 use althing_plan::layout::{
-    ClusterSeen, LayoutObserved, LayoutStep, Obstacle, Seen, assess_layout, changes, keyspaces, plan, undeclared,
+    ClusterSeen, LayoutObserved, LayoutStep, Obstacle, Seen, assess, changes, keyspaces, plan, undeclared,
 };
 use althing_plan::model::{Observed, Wait};
 use althing_plan::status;
@@ -109,11 +109,7 @@ pub(super) async fn look(
         }
     }
     let listening: Option<Vec<Vec<u16>>> = listening.into_iter().collect();
-    let (layout, tenants) = ask(shared, leader.as_deref()).await;
-    let conditions = match (&layout, &leader) {
-        (Seen::Layout(layout), Some(url)) => shared.asker.keyspace_conditions(url, layout).await,
-        (Seen::Layout(_) | Seen::NoLeader | Seen::NotServed, Some(_) | None) => Conditions::default(),
-    };
+    let (layout, tenants, conditions) = ask(shared, leader.as_deref()).await;
     let mut round = Round {
         listening: listening.map(|ports| ports.concat()),
         layout,
@@ -148,18 +144,10 @@ pub(super) async fn look(
     Ok(look)
 }
 
-async fn ask(shared: &Shared, leader: Option<&str>) -> (Seen, TenantList) {
-    let without = |seen| (seen, TenantList::default());
-    let Some(url) = leader else {
-        return without(Seen::NoLeader);
-    };
-    match shared.asker.layout(url).await {
-        Ok(layout) => match shared.asker.tenants(url, &layout).await {
-            Some(tenants) => (Seen::Layout(layout), tenants),
-            None => without(Seen::NoLeader),
-        },
-        Err(error) if error.unknown_path() => without(Seen::NotServed),
-        Err(_) => without(Seen::NoLeader),
+async fn ask(shared: &Shared, leader: Option<&str>) -> (Seen, TenantList, Conditions) {
+    match async { shared.asker.tenants(leader?).await.ok() }.await {
+        Some((layout, tenants, conditions)) => (Seen::Layout(layout), tenants, conditions),
+        None => (Seen::NoLeader, TenantList::default(), Conditions::default()),
     }
 }
 
@@ -226,7 +214,7 @@ impl Round<'_> {
             }
         }
         if !planned.steps.is_empty() || tenant_step.is_some() {
-            (self.layout, self.tenants) = ask(self.shared, self.leader.as_deref()).await;
+            (self.layout, self.tenants, self.conditions) = ask(self.shared, self.leader.as_deref()).await;
             look.busy = true;
         }
         if layout.deleting {
@@ -250,7 +238,7 @@ impl Round<'_> {
             message,
             stuck: true,
         }));
-        let mut assessment = assess_layout(&layout, &observed, &self.conditions, &planned, refused.as_ref());
+        let mut assessment = assess(&layout, &observed, &self.conditions, &planned, refused.as_ref());
         // The members share an address, so one of them serves the port, and the others take over when it stops.
         let unserved = layout.port.filter(|_| assessment.is_ready()).and_then(|port| {
             let of_a_member = self.shared.is_allotted(port);
@@ -261,7 +249,7 @@ impl Round<'_> {
             unserved(port, of_a_member, listens)
         });
         if unserved.is_some() {
-            assessment = assess_layout(&layout, &observed, &self.conditions, &planned, unserved.as_ref());
+            assessment = assess(&layout, &observed, &self.conditions, &planned, unserved.as_ref());
         }
         let history = ConditionHistory {
             conditions: &before.conditions,

@@ -145,24 +145,12 @@ impl Process {
 /// not exist, or has ended and is a zombie.
 #[cfg(target_os = "linux")]
 fn identity(pid: u32) -> Option<String> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    let start = start_ticks(&stat)?;
+    use procfs_core::FromRead;
+    let stat = procfs_core::process::Stat::from_file(format!("/proc/{pid}/stat")).ok()?;
+    let start = (!matches!(stat.state, 'Z' | 'X' | 'x')).then_some(stat.starttime)?;
     // The system counts ticks from its boot, so the boot's id is needed too.
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     Some(format!("{}:{start}", boot.trim()))
-}
-
-/// Field 22 of proc_pid_stat(5), unless the process is a zombie or dead (field 3). The name in field 2 may contain
-/// spaces and parentheses, so fields are counted from the last parenthesis.
-#[cfg(target_os = "linux")]
-fn start_ticks(stat: &str) -> Option<u64> {
-    let (_, rest) = stat.rsplit_once(')')?;
-    let mut fields = rest.split_ascii_whitespace();
-    let state = fields.next()?;
-    if matches!(state, "Z" | "X" | "x") {
-        return None;
-    }
-    fields.nth(18)?.parse().ok()
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -179,19 +167,6 @@ fn identity(pid: u32) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[cfg(target_os = "linux")]
-    #[test]
-    fn the_start_time_is_read_past_a_name_with_spaces_and_parentheses() {
-        let stat = "42 (a) b (c)) S 1 42 42 0 -1 4194304 1 2 3 4 5 6 7 8 20 0 9 0 987654 1 2 3";
-        assert_eq!(start_ticks(stat), Some(987_654));
-        assert_eq!(
-            start_ticks(&stat.replace(") S ", ") Z ")),
-            None,
-            "a zombie is not running"
-        );
-        assert_eq!(start_ticks("42 (cut off"), None);
-    }
 
     #[tokio::test]
     async fn a_process_is_adopted_only_with_its_own_start_time() {

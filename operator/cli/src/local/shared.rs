@@ -1,10 +1,11 @@
 //! State that the workers of a supervisor share: declarations, output, ports, and the way to start members.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use althing_crds::ValidatedCluster;
 use althing_plan::model::Ordinal;
+use parking_lot::Mutex;
 
 use super::ask::Asker;
 use super::files;
@@ -34,17 +35,17 @@ pub(crate) struct Shared {
 impl Shared {
     /// A member's ports, if it has any.
     pub(super) fn ports(&self, member: &MemberKey) -> Option<Ports> {
-        self.ports.lock().unwrap_or_else(PoisonError::into_inner).get(member)
+        self.ports.lock().get(member)
     }
 
     /// Whether a port belongs to a member of this folder.
     pub(super) fn is_allotted(&self, port: u16) -> bool {
-        self.ports.lock().unwrap_or_else(PoisonError::into_inner).has(port)
+        self.ports.lock().has(port)
     }
 
     /// A member's ports. It gets some if it has none.
     fn allot(&self, member: &MemberKey) -> Result<Ports, Error> {
-        let mut book = self.ports.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut book = self.ports.lock();
         let known = book.get(member).is_some();
         let first = book.first();
         let in_the_way = book.in_the_way(is_free);
@@ -64,7 +65,7 @@ impl Shared {
 
     /// Releases the ports of members that are gone.
     pub(super) fn release(&self, members: &[MemberKey]) -> Result<(), Error> {
-        let mut book = self.ports.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut book = self.ports.lock();
         for member in members {
             book.release(member);
         }
@@ -95,12 +96,7 @@ impl Commands for NodeCommands<'_> {
             ordinal,
         };
         let ports = self.shared.allot(&member)?;
-        let peers = self
-            .shared
-            .ports
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .peers_of(&member);
+        let peers = self.shared.ports.lock().peers_of(&member);
         Ok(node_args(
             self.cluster,
             &member,

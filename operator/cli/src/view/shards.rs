@@ -1,6 +1,7 @@
 //! Renders keyspaces, shards and operations from the status of layouts.
 
 use althing_crds::{LayoutOperation, RaftCluster, ShardLayout, ShardLayoutStatus, ShardState};
+use bytesize::ByteSize;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
@@ -327,17 +328,8 @@ pub(crate) fn suggested_splits(layout: &ShardLayout) -> impl Iterator<Item = Str
     })
 }
 
-/// A size in the largest binary unit that gives a whole number of at least one.
 pub(crate) fn size(bytes: i64) -> String {
-    const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
-    let mut rest = bytes;
-    for unit in UNITS {
-        if rest < 1024 {
-            return format!("{rest} {unit}");
-        }
-        rest /= 1024;
-    }
-    format!("{rest} PiB")
+    ByteSize(bytes.max(0).cast_unsigned()).to_string()
 }
 
 #[cfg(test)]
@@ -483,7 +475,7 @@ mod tests {
     fn sizes_are_told_in_binary_units() {
         assert_eq!(
             [0, 1023, 917_504, 3_670_016, 5 << 40].map(size),
-            ["0 B", "1023 B", "896 KiB", "3 MiB", "5 TiB"]
+            ["0 B", "1023 B", "896.0 KiB", "3.5 MiB", "5.0 TiB"]
         );
     }
 }

@@ -1,11 +1,12 @@
 //! A server on this machine that answers from memory: as Kubernetes' API server, and as the admin port of a member.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::State;
 use axum::http::{Method, StatusCode, Uri};
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 
 /// Resource, namespace (empty for objects without one) and name.
@@ -47,7 +48,7 @@ impl Memory {
     }
 
     pub(super) fn content(&self) -> MutexGuard<'_, Content> {
-        self.0.lock().unwrap()
+        self.0.lock()
     }
 
     /// Puts an object there. Its namespace is in its metadata.

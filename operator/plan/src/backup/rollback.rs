@@ -13,7 +13,6 @@ const AGAIN: &str = "To roll back, make a RaftRestore with another spec.replace.
 
 /// A rollback, and what the database knows of it.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Rollback {
     /// What is declared.
     pub replace: KeyspaceReplacement,
@@ -29,7 +28,6 @@ pub struct Rollback {
 
 /// What to do now.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct RollbackPlan {
     /// Record the order in this state, and plan again.
     pub record: Option<OrderState>,
@@ -99,9 +97,7 @@ impl Rollback {
         let works = matches!(observed.job, JobSeen::Starting | JobSeen::Running { .. });
         let stays = observed.cluster.is_some_and(|cluster| !cluster.deleting);
         match (&self.tenants, self.order(wanted)) {
-            (Some(tenants), None | Some((OrderState::Open, true))) if stays && tenants.is_upgraded => {
-                record(OrderState::Failed)
-            }
+            (Some(_), None | Some((OrderState::Open, true))) if stays => record(OrderState::Failed),
             // Only the Job can carry the order out.
             (None, _) if stays && works => {
                 let message = "the cluster does not respond, so the rollback is cancelled when the Job's pod has ended";
@@ -134,16 +130,6 @@ impl Rollback {
         };
         let run = match (self.order(wanted), &observed.job) {
             (Some((state, false)), JobSeen::Absent) => self.spent(state),
-            (None, JobSeen::Absent) if !tenants.is_upgraded => match refusal {
-                Some(why) => failed(&why),
-                None => {
-                    let message = format!(
-                        "a rollback begins when all members of RaftCluster {} know staged loads; raise its spec.version",
-                        wanted.cluster
-                    );
-                    RunPlan::wait(Reason::UpgradePending, message)
-                }
-            },
             (None | Some((OrderState::Open, true)), JobSeen::Absent) if refusal.is_some() => {
                 return record(OrderState::Failed);
             }
@@ -152,8 +138,7 @@ impl Rollback {
                 RunPlan::step(RunStep::AddFinalizer, "deleting the rollback is to cancel it")
             }
             (None, JobSeen::Absent) => return record(OrderState::Open),
-            (None, JobSeen::Failed { .. }) if tenants.is_upgraded => return record(OrderState::Failed),
-            // The Job of an earlier operator.
+            (None, JobSeen::Failed { .. }) => return record(OrderState::Failed),
             (None | Some((_, false)), _) => plain,
             (Some((OrderState::Open, true)), JobSeen::Absent) => start(),
             (Some((OrderState::Open, true)), _) if is_over => return record(OrderState::Failed),

@@ -496,10 +496,6 @@ fn begin(wanted: &Wanted, observed: &RunObserved) -> RunPlan {
     let map = match &observed.layout {
         Seen::Layout(map) => map,
         Seen::NoLeader => return no_leader(wanted),
-        Seen::NotServed => {
-            let message = format!("the members of RaftCluster {name} cannot be restored; raise its spec.version");
-            return RunPlan::state(RunState::Failed { message });
-        }
     };
     // The meta group writes its first map a moment after the bootstrap.
     if !map.keyspaces.iter().any(|keyspace| keyspace.name == DEFAULT_KEYSPACE) {
@@ -604,7 +600,6 @@ fn clean(wanted: &Wanted, observed: &RunObserved, end: RunPlan) -> RunPlan {
     let map = match &observed.layout {
         Seen::Layout(map) => map,
         Seen::NoLeader => return no_leader(wanted),
-        Seen::NotServed => return end,
     };
     let present = map.keyspaces.iter().find(|present| present.name == wanted.keyspace);
     match present.map(|present| present.state) {

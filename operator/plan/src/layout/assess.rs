@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::Reason;
-use althing_admin::conditions::{Conditions, KeyspaceCondition, legacy};
+use althing_admin::conditions::{Conditions, KeyspaceCondition};
 use althing_admin::{
     KeyspaceState, KeyspaceStatus, LayoutStatus, MemberState, OperationKind, OperationStatus, RevisionSource, ShardInfo,
 };
@@ -56,24 +56,9 @@ pub struct Table {
     pub suggested_splits: Vec<SuggestedSplit>,
 }
 
-/// As [`assess_layout`], for a leader that lists no conditions.
-#[must_use]
-pub fn assess(
-    desired: &ValidatedLayout,
-    observed: &LayoutObserved,
-    plan: &LayoutPlan,
-    refused: Option<&Obstacle>,
-) -> LayoutAssessment {
-    let listed = match &observed.layout {
-        Seen::Layout(layout) => legacy::of_keyspaces(&layout.keyspaces),
-        Seen::NoLeader | Seen::NotServed => Conditions::default(),
-    };
-    assess_layout(desired, observed, &listed, plan, refused)
-}
-
 /// Judges the observed state. `listed` is the leader's, and `refused` is a member's refusal of a step of the plan.
 #[must_use]
-pub fn assess_layout(
+pub fn assess(
     desired: &ValidatedLayout,
     observed: &LayoutObserved,
     listed: &Conditions,
@@ -82,7 +67,7 @@ pub fn assess_layout(
 ) -> LayoutAssessment {
     let layout = match &observed.layout {
         Seen::Layout(layout) => Some(layout),
-        Seen::NoLeader | Seen::NotServed => None,
+        Seen::NoLeader => None,
     };
     let present = layout.and_then(|layout| keyspace(desired, layout));
     // A paused layout's keyspace goes on, so it is judged by its state.
@@ -497,16 +482,10 @@ pub fn undeclared(keyspaces: &[KeyspaceSummary], claims: &[LayoutClaim]) -> Vec<
     found
 }
 
-/// As [`keyspace_availability`], for a leader that lists no conditions.
-#[must_use]
-pub fn availability(layout: &LayoutStatus, is_up: impl Fn(&str) -> bool) -> BTreeMap<String, bool> {
-    keyspace_availability(layout, &legacy::of_keyspaces(&layout.keyspaces), is_up)
-}
-
 /// Whether each keyspace serves: it is neither frozen nor suspended, and all its groups have a leader, and a majority of members that are up, by their
 /// ids. Keyspaces that are being created, loaded or dropped are left out.
 #[must_use]
-pub fn keyspace_availability(
+pub fn availability(
     layout: &LayoutStatus,
     listed: &Conditions,
     is_up: impl Fn(&str) -> bool,

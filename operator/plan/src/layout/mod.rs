@@ -17,9 +17,7 @@ use althing_admin::{KeyspaceAccess, KeyspaceRequest, KeyspaceState, KeyspaceStat
 use althing_crds::names::DEFAULT_KEYSPACE;
 use althing_crds::{DeletionPolicy, ValidatedLayout};
 
-pub use assess::{
-    LayoutAssessment, assess, assess_layout, availability, keyspace_availability, keyspaces, undeclared, unheard,
-};
+pub use assess::{LayoutAssessment, assess, availability, keyspaces, undeclared, unheard};
 pub use events::{LayoutEvent, changes};
 pub use request::request;
 
@@ -67,8 +65,6 @@ pub enum Seen {
     Layout(LayoutStatus),
     /// There is no leader, or it does not answer.
     NoLeader,
-    /// The members' version has no shard map.
-    NotServed,
 }
 
 /// A step. Each is safe to repeat.
@@ -102,7 +98,7 @@ impl LayoutStep {
         let (layout, name) = (&desired.name, &desired.keyspace);
         let exists = match &observed.layout {
             Seen::Layout(layout) => keyspace(desired, layout).is_some(),
-            Seen::NoLeader | Seen::NotServed => false,
+            Seen::NoLeader => false,
         };
         match self {
             Self::AddFinalizer => format!("keep ShardLayout {layout} until its keyspace is deleted"),
@@ -251,14 +247,6 @@ pub fn plan(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan 
             format!("RaftCluster {} does not exist yet: see its conditions", desired.cluster),
             false,
         ),
-        Seen::NotServed => LayoutPlan::obstacle(
-            Reason::NotSupported,
-            format!(
-                "the members of RaftCluster {} are of a version without keyspaces and shards; raise its spec.version",
-                desired.cluster
-            ),
-            true,
-        ),
     }
 }
 
@@ -305,14 +293,6 @@ fn wanted(desired: &ValidatedLayout, request: KeyspaceRequest, present: Option<&
     if let Some(why) = request::unchangeable(&request, present) {
         return LayoutPlan::obstacle(Reason::PartitioningDiffers, why, true);
     }
-    if request.max_shards.is_some() && present.max_shards.is_none() {
-        // Such a leader would take the least number for the only one, and merge busy shards.
-        let message = format!(
-            "the leader of RaftCluster {} is of a version without spec.maxShards; raise its spec.version, or remove minShards and maxShards",
-            desired.cluster
-        );
-        return LayoutPlan::obstacle(Reason::NotSupported, message, true);
-    }
     match request::difference(&request, present) {
         Some(difference) => LayoutPlan::step(LayoutStep::Put(Box::new(request)), difference),
         None => LayoutPlan::default(),
@@ -355,6 +335,5 @@ fn ending(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan {
             ),
         },
         Seen::NoLeader => no_leader(desired),
-        Seen::NotServed => released("the members know of no keyspaces"),
     }
 }

@@ -1,6 +1,5 @@
 //! Binds a layout to a tenant. [`super::plan`] knows only the keyspace's name, which a deleted or another tenant may have.
 
-use althing_admin::conditions::{KeyspaceCondition, legacy};
 use althing_admin::migration::DeparturePhase;
 use althing_admin::tenants::{TenantInfo, TenantList, TenantPhase, parse_state_id, state_id};
 use althing_crds::names::DEFAULT_KEYSPACE;
@@ -16,7 +15,6 @@ const DELETION_GRACE_SECONDS: u32 = 7 * 86_400;
 
 /// A request about a tenant, by its UID. Each is safe to repeat.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct TenantStep {
     /// The tenant.
     pub uid: String,
@@ -81,19 +79,10 @@ impl<'a> Binding<'a> {
             .is_some_and(|named| named.phase == TenantPhase::Live && Some(named.keyspace_id) != id)
     }
 
-    /// After a downgrade, the leader lists a tenant that was rolled back or restored under the UID of its present keyspace.
-    fn uid_of(&self, tenant: &'a TenantInfo) -> &'a str {
-        let status = self.layout.status.as_ref();
-        let known = status.filter(|status| !self.tenants.is_upgraded && status.state.as_ref() == Some(&tenant.uid));
-        known
-            .and_then(|status| status.tenant_uid.as_deref())
-            .unwrap_or(&tenant.uid)
-    }
-
     /// The UID of [`Self::tenant`].
     #[must_use]
     pub fn uid(&self) -> Option<&'a str> {
-        self.tenant().map(|tenant| self.uid_of(tenant))
+        self.tenant().map(|tenant| tenant.uid.as_str())
     }
 
     /// The UID that the layout means, if the named tenant has another. One that is being loaded gets its UID with its keys.
@@ -110,7 +99,7 @@ impl<'a> Binding<'a> {
             .tenant_uid
             .as_deref()
             .or_else(|| survivor?.tenant_uid.as_deref());
-        meant.filter(|meant| *meant != self.uid_of(named))
+        meant.filter(|meant| *meant != named.uid)
     }
 
     fn taken(&self) -> Option<Obstacle> {
@@ -273,28 +262,8 @@ impl<'a> Binding<'a> {
         if !planned.steps.iter().any(|(step, _)| *step == LayoutStep::Drop) {
             return (planned, None);
         }
-        let Some(tenant) = self.tenant() else {
-            return (release("the keyspace is not its tenant's"), None);
-        };
-        if self.tenants.is_upgraded {
-            return delete(tenant);
-        }
-        let listed = legacy::of_keyspaces(self.keyspace().map(std::slice::from_ref).unwrap_or_default());
-        if listed.of_keyspace(&spec.keyspace).contains(&KeyspaceCondition::Frozen) {
-            let message = format!(
-                "keyspace {} is frozen, or is a deleted tenant in its grace period, and an older leader cannot tell which; raise spec.version of RaftCluster {}, or set spec.deletionPolicy: Retain",
-                spec.keyspace, spec.cluster_ref.name
-            );
-            return (LayoutPlan::obstacle(Reason::UpgradePending, message, true), None);
-        }
-        if grace == 0 {
-            return (planned, None);
-        }
-        let message = format!(
-            "keyspace {} serves until all members of RaftCluster {} know grace periods; raise its spec.version, or set spec.deletionGraceSeconds: 0 to destroy the keys now",
-            spec.keyspace, spec.cluster_ref.name
-        );
-        (LayoutPlan::obstacle(Reason::UpgradePending, message, true), None)
+        self.tenant()
+            .map_or_else(|| (release("the keyspace is not its tenant's"), None), delete)
     }
 
     /// Writes the tenant's identity and forecast. The last identity stays while the layout has no tenant that serves.
@@ -309,7 +278,7 @@ impl<'a> Binding<'a> {
         }
         if let Some(tenant) = tenant {
             status.refused_tenant = None;
-            status.tenant_uid = Some(self.uid_of(tenant).to_owned());
+            status.tenant_uid = Some(tenant.uid.clone());
             status.state = Some(state_id(&self.tenants.cluster, tenant.keyspace_id));
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use althing_admin::conditions::{MemberCondition, MemberConditionKind, legacy};
+use althing_admin::conditions::{MemberCondition, MemberConditionKind};
 
 use super::{Consensus, Group, MemberId, Ordinal, Place, Slot, Trial};
 
@@ -44,7 +44,7 @@ pub struct Observed {
     pub evacuating: BTreeSet<Ordinal>,
     /// Whether the platform refuses the pod that members served with last.
     pub is_served_refused: bool,
-    /// The conditions of the members that have listed theirs. For the others, their reports tell.
+    /// The conditions of the members that have any.
     pub conditions: BTreeMap<Ordinal, Vec<MemberCondition>>,
 }
 
@@ -58,12 +58,8 @@ impl Observed {
 
     /// The message of a member's condition, if that holds.
     pub(crate) fn condition(&self, ordinal: Ordinal, kind: MemberConditionKind) -> Option<String> {
-        let report = self.slots.get(&ordinal)?.report.as_ref()?;
-        let found = match self.conditions.get(&ordinal) {
-            Some(listed) => listed.iter().find(|one| one.kind == kind).cloned(),
-            None => legacy::of_member(&report.not_ready_reason).filter(|one| one.kind == kind),
-        };
-        found.map(|one| one.message)
+        let found = self.conditions.get(&ordinal)?.iter().find(|one| one.kind == kind);
+        found.map(|one| one.message.clone())
     }
 
     /// Whether a member serves with this declaration.
@@ -92,7 +88,6 @@ impl Observed {
 
 /// Why clients do not reach a member whose process runs.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum UnreachableCause {
     /// Another container of its pod is not ready.
     Container {
@@ -122,7 +117,6 @@ impl fmt::Display for UnreachableCause {
 
 /// A claim that has never had a volume.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct UnboundClaim {
     /// Its storage class, if it has one.
     pub class: Option<String>,

@@ -61,10 +61,11 @@ impl World {
                 state.evacuating.insert(*ordinal);
             }
             if !disk.claim.is_bound() {
-                let mut unbound = UnboundClaim::default();
-                unbound.class = Some(disk.claim.class.to_owned());
-                unbound.has_source = disk.claim.awaits_source;
-                unbound.is_outdated = disk.claim.class != self.class;
+                let unbound = UnboundClaim {
+                    class: Some(disk.claim.class.to_owned()),
+                    has_source: disk.claim.awaits_source,
+                    is_outdated: disk.claim.class != self.class,
+                };
                 state.unbound.insert(*ordinal, unbound);
             }
         }

@@ -9,7 +9,6 @@ use althing_plan::layout::Obstacle;
 use althing_plan::migration::state;
 use kube::ResourceExt;
 
-use crate::admin::AdminError;
 use crate::apply::namespace_of;
 use crate::certificates::authority_digests;
 use crate::context::Context;
@@ -58,16 +57,8 @@ impl MigrationCluster {
     }
 
     pub(super) async fn read(&self, keyspace: &str) -> Option<MigrationState> {
-        match self
-            .snapshot
-            .admin
-            .migration(self.snapshot.leader().ok()?, keyspace)
-            .await
-        {
-            // A leader of an earlier release.
-            Err(AdminError::Strange { status: 404, .. }) => Some(MigrationState::default()),
-            state => state.ok(),
-        }
+        let leader = self.snapshot.leader().ok()?;
+        self.snapshot.admin.migration(leader, keyspace).await.ok()
     }
 
     /// Unless it is gone, or being deleted.
@@ -99,11 +90,6 @@ impl MigrationCluster {
             (_, None) => state(
                 Reason::NoLeader,
                 format!("no leader of RaftCluster {name} has answered; if that lasts, see its conditions"),
-                false,
-            ),
-            (_, Some(known)) if !known.is_supported => state(
-                Reason::NotSupported,
-                format!("not all members of RaftCluster {name} know migrations; if that lasts, raise its spec.version"),
                 false,
             ),
             _ => return None,

@@ -355,9 +355,12 @@ impl<'a> MigrationTurn<'a> {
                 }
             }
             (MigrationStep::SpendOrder, _) => {
-                let (id, mut order) = (&self.observed.order, Order::default());
-                (order.keyspace, order.id, order.holder, order.state) =
-                    (keyspace.to_owned(), id.clone(), id.clone(), OrderState::Failed);
+                let order = Order {
+                    keyspace: keyspace.to_owned(),
+                    id: self.observed.order.clone(),
+                    holder: self.observed.order.clone(),
+                    state: OrderState::Failed,
+                };
                 admin.record_order(leader, &order).await.map_err(failed)?;
             }
             _ => {

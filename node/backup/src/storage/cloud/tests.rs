@@ -6,8 +6,8 @@ use axum::extract::{DefaultBodyLimit, Path as UrlPath, Query, State};
 use axum::http::header::{ETAG, LAST_MODIFIED};
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A bucket of the name `backups`, with as much of S3 and GCS as a [`Storage`] uses. It has Object Lock, and no bulk delete.
@@ -32,7 +32,7 @@ async fn answer(
     if let Some(moved) = uri.to_string().strip_prefix("/moved") {
         return Redirect::temporary(moved).into_response();
     }
-    let mut objects = bucket.objects.lock().unwrap();
+    let mut objects = bucket.objects.lock();
     if query.contains_key("list-type") {
         return list(&objects, &query).into_response();
     }
@@ -158,13 +158,13 @@ async fn keeps_backups(bucket: &Bucket, storage: &Storage) {
     let listing = storage.list("orders").await.unwrap();
     assert_eq!((listing.manifests, listing.unfinished), (vec![], vec![folder.clone()]));
     storage.write(&json, manifest.encode().into()).await.unwrap();
-    assert!(bucket.objects.lock().unwrap().contains_key(&format!("here/{rows}")));
+    assert!(bucket.objects.lock().contains_key(&format!("here/{rows}")));
     // Without the megabytes in the message.
     assert!(storage.read(&rows).await.unwrap() == object);
     assert_eq!(storage.manifests("orders").await, Ok(vec![manifest]));
 
     storage.delete(&folder).await.unwrap();
-    assert!(bucket.objects.lock().unwrap().is_empty());
+    assert!(bucket.objects.lock().is_empty());
 
     let forbidden = storage.read("forbidden").await.unwrap_err().to_string();
     assert!(
@@ -184,7 +184,7 @@ async fn requests_go_through_the_proxy() {
             &[(&url, &proxy_url), (&excludes, "")],
         );
         storage.unwrap().write("a", "1".into()).await.unwrap();
-        let counts = [bucket, proxy].map(|server| server.objects.lock().unwrap().len());
+        let counts = [bucket, proxy].map(|server| server.objects.lock().len());
         assert_eq!(counts, [0, 1], "{scheme}");
     }
 }
@@ -204,10 +204,10 @@ async fn a_folder_has_its_own_name_unless_backups_have_the_encoded_one() {
         ("gr%C3%B6%C3%9Fe%7E1/a/1", "gr%C3%B6%C3%9Fe%7E1/a/2"),
     ] {
         let (bucket, endpoint) = serve().await;
-        bucket.objects.lock().unwrap().insert(existing.to_owned(), Bytes::new());
+        bucket.objects.lock().insert(existing.to_owned(), Bytes::new());
         let storage = open_at(url, &endpoint, &[]).unwrap().or_encoded_root(url).await;
         storage.unwrap().write("a/2", "1".into()).await.unwrap();
-        assert!(bucket.objects.lock().unwrap().contains_key(written), "{written}");
+        assert!(bucket.objects.lock().contains_key(written), "{written}");
     }
 }
 

@@ -27,7 +27,7 @@ fn restore_of<'a>(storage: &'a Storage, key: Option<&'a Key>) -> Restore<'a> {
 /// Checks that this key restores the keyspace as it is now.
 async fn assert_restores(etcd: &Etcd, storage: &Storage, key: Option<&Key>) {
     let (restore, target) = (restore_of(storage, key), Loaded::default());
-    let restored = restore.run(Point::Latest, None, &target).await.unwrap();
+    let restored = restore.plainly(Point::Latest, None, &target).await.unwrap();
     assert_eq!(restored.through, etcd.head().await.unwrap().revision);
     assert_eq!(target.rows(), etcd.at(restored.through));
 }
@@ -45,7 +45,7 @@ async fn follow_until(backups: &Backups<'_>, saved: usize) {
         }
     };
     tokio::select! {
-        ended = backups.follow(rhythm) => panic!("{ended:?}"),
+        ended = follow(backups, rhythm) => panic!("{ended:?}"),
         () = enough => {}
     }
 }
@@ -98,7 +98,11 @@ async fn segments_of_the_old_key_after_a_backup_with_the_new_one_are_refused_unt
     assert_restores(&etcd, &storage, Some(&old)).await;
 
     let (restore, target) = (restore_of(&storage, Some(&new)), Loaded::default());
-    let refused = restore.run(Point::Latest, None, &target).await.unwrap_err().to_string();
+    let refused = restore
+        .plainly(Point::Latest, None, &target)
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(refused.starts_with("revision 12 needs another key"), "{refused}");
     assert!(refused.contains(&old.id), "{refused}");
     assert!(refused.contains("or restore revision 11"), "{refused}");

@@ -17,7 +17,10 @@ fn restore_of<'a>(storage: &'a Storage, note: &'a (dyn Fn(&restore::Place) + Sen
 /// Restores a point into a new keyspace, and checks its keys. Returns their revision.
 async fn restored(etcd: &Etcd, storage: &Storage, point: Point) -> Result<Revision, BackupError> {
     let target = Loaded::default();
-    let through = restore_of(storage, &|_| {}).run(point, None, &target).await?.through;
+    let through = restore_of(storage, &|_| {})
+        .plainly(point, None, &target)
+        .await?
+        .through;
     assert_eq!(target.rows(), etcd.at(through));
     Ok(through)
 }
@@ -78,13 +81,17 @@ async fn a_restore_that_a_damaged_segment_has_stopped_names_a_way_to_an_earlier_
     let path = format!("{}/{}", manifests[3].folder(), manifests[3].objects[0].name);
     storage.write(&path, Bytes::from_static(b"damaged")).await.unwrap();
     let (target, noted) = (Loaded::default(), Mutex::new(None));
-    let note = |place: &restore::Place| *noted.lock().unwrap() = Some(place.clone());
+    let note = |place: &restore::Place| *noted.lock() = Some(place.clone());
     let restore = restore_of(&storage, &note);
-    let stopped = restore.run(Point::Latest, None, &target).await.unwrap_err().to_string();
+    let stopped = restore
+        .plainly(Point::Latest, None, &target)
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(stopped.contains("is damaged"), "{stopped}");
 
-    let (earlier, place) = (Point::Revision(Revision(5)), noted.lock().unwrap().clone());
-    let refused = restore.run(earlier, place, &target).await.unwrap_err().to_string();
+    let (earlier, place) = (Point::Revision(Revision(5)), noted.lock().clone());
+    let refused = restore.plainly(earlier, place, &target).await.unwrap_err().to_string();
     for way in ["--name orders --keyspace NEW --revision 5", "a new cluster"] {
         assert!(refused.contains(way), "{refused}");
     }

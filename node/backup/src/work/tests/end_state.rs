@@ -19,10 +19,7 @@ impl Target for Staged {
 
     async fn load(&self, batch: &LoadBatch) -> Result<(), BackupError> {
         self.loaded.load(batch).await?;
-        self.history
-            .lock()
-            .unwrap()
-            .extend(batch.changes.iter().map(Change::revision));
+        self.history.lock().extend(batch.changes.iter().map(Change::revision));
         Ok(())
     }
 
@@ -39,7 +36,7 @@ impl Target for Staged {
     }
 
     async fn compact(&self, revision: Revision) -> Result<(), BackupError> {
-        self.history.lock().unwrap().retain(|loaded| *loaded >= revision);
+        self.history.lock().retain(|loaded| *loaded >= revision);
         Ok(())
     }
 
@@ -78,7 +75,7 @@ async fn a_restore_of_any_revision_loads_each_surviving_key_once_wherever_it_is_
         (5..=65).flat_map(|revision| [0, 1, 2, 99].map(|patience| (Revision(revision), patience)))
     {
         let (target, noted) = (Staged::default(), Mutex::new(None));
-        let note = |place: &restore::Place| *noted.lock().unwrap() = Some(place.clone());
+        let note = |place: &restore::Place| *noted.lock() = Some(place.clone());
         let restore = Restore {
             storage: &storage,
             keyspace: "orders",
@@ -88,17 +85,15 @@ async fn a_restore_of_any_revision_loads_each_surviving_key_once_wherever_it_is_
             note: &note,
         };
         for patience in [Some(patience), None] {
-            *target.loaded.patience.lock().unwrap() = patience;
-            let place = noted.lock().unwrap().clone();
-            let restored = restore
-                .run_with(Point::Revision(revision), place, &target, options)
-                .await;
+            *target.loaded.patience.lock() = patience;
+            let place = noted.lock().clone();
+            let restored = restore.run(Point::Revision(revision), place, &target, options).await;
             assert!(restored.is_ok() || patience.is_some());
         }
         let expected = etcd.at(revision);
         assert_eq!(target.loaded.rows(), expected);
-        assert_eq!(target.history.lock().unwrap().len(), expected.len());
-        let ttl = target.loaded.leases.lock().unwrap().get(&LeaseId(LEASE)).copied();
+        assert_eq!(target.history.lock().len(), expected.len());
+        let ttl = target.loaded.leases.lock().get(&LeaseId(LEASE)).copied();
         assert_eq!(
             ttl,
             expected.values().any(|row| row.lease == LEASE).then_some(60),
@@ -110,16 +105,16 @@ async fn a_restore_of_any_revision_loads_each_surviving_key_once_wherever_it_is_
 #[tokio::test]
 async fn an_import_keeps_a_bounded_history_and_gives_leases_their_time_at_the_end() {
     let (etcd, target) = (Etcd::new(3), Staged::default());
-    let ttl = || target.loaded.leases.lock().unwrap()[&LeaseId(LEASE)];
+    let ttl = || target.loaded.leases.lock()[&LeaseId(LEASE)];
     let mut import = Import::begin(&etcd, &target, None, &quietly, &|_| {}).await.unwrap();
     import.keys().await.unwrap();
     for _ in 0..200 {
         etcd.change(|history| history.put("k01", 0));
         import.catch_up().await.unwrap();
-        assert!(target.history.lock().unwrap().len() < 25);
+        assert!(target.history.lock().len() < 25);
     }
     assert_eq!(ttl(), ENDED_TTL);
     import.finish().await.unwrap();
-    let (_, compacted) = target.loaded.finished.lock().unwrap().unwrap();
-    assert_eq!((ttl(), compacted), (60, target.history.lock().unwrap()[0]));
+    let (_, compacted) = target.loaded.finished.lock().unwrap();
+    assert_eq!((ttl(), compacted), (60, target.history.lock()[0]));
 }

@@ -22,7 +22,7 @@ async fn a_lease_that_ended_after_the_restored_revision_has_its_whole_time_also_
     let revision = Revision(5);
     for is_interrupted in [false, true] {
         let (target, noted) = (Loaded::default(), Mutex::new(None));
-        let note = |place: &restore::Place| *noted.lock().unwrap() = Some(place.clone());
+        let note = |place: &restore::Place| *noted.lock() = Some(place.clone());
         let restore = Restore {
             storage: &storage,
             keyspace: "orders",
@@ -33,14 +33,17 @@ async fn a_lease_that_ended_after_the_restored_revision_has_its_whole_time_also_
         };
         if is_interrupted {
             // The full backup is loaded, and then only the segment.
-            *target.patience.lock().unwrap() = Some(1);
-            assert!(restore.run(Point::Revision(revision), None, &target).await.is_err());
-            *target.patience.lock().unwrap() = Some(1);
+            *target.patience.lock() = Some(1);
+            assert!(restore.plainly(Point::Revision(revision), None, &target).await.is_err());
+            *target.patience.lock() = Some(1);
         }
-        let place = noted.lock().unwrap().clone();
-        restore.run(Point::Revision(revision), place, &target).await.unwrap();
+        let place = noted.lock().clone();
+        restore
+            .plainly(Point::Revision(revision), place, &target)
+            .await
+            .unwrap();
         assert_eq!(target.rows(), etcd.at(revision));
-        let ttl = target.leases.lock().unwrap().get(&LeaseId(LEASE)).copied();
+        let ttl = target.leases.lock().get(&LeaseId(LEASE)).copied();
         assert_eq!(ttl, Some(60), "interrupted: {is_interrupted}");
     }
 }

@@ -213,9 +213,9 @@ impl Model {
                 ..RestoreOptions::default()
             };
             let target = Loaded::default();
-            let Ok((restored, history)) = restore.run_with(Point::Latest, None, &target, options).await else {
+            let Ok((restored, history)) = restore.run(Point::Latest, None, &target, options).await else {
                 assert!(
-                    !source.saved.contains_key(name) && target.finished.lock().unwrap().is_none(),
+                    !source.saved.contains_key(name) && target.finished.lock().is_none(),
                     "{name}"
                 );
                 continue;

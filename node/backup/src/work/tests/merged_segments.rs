@@ -16,7 +16,7 @@ async fn check(etcd: &Etcd, storage: &Storage, key: &Key) {
             note: &|_| {},
         };
         let target = Loaded::default();
-        restore.run(Point::Revision(revision), None, &target).await.unwrap();
+        restore.plainly(Point::Revision(revision), None, &target).await.unwrap();
         assert_eq!(target.rows(), etcd.at(revision), "{revision}");
     }
 }

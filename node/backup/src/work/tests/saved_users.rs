@@ -10,7 +10,7 @@ fn users(password: &str) -> Users {
 
 /// Restores the newest backup of the keyspace `orders`.
 async fn restored(storage: &Storage, target: &Loaded) -> Result<restore::Restored, BackupError> {
-    restore_of(storage, &|_| {}).run(Point::Latest, None, target).await
+    restore_of(storage, &|_| {}).plainly(Point::Latest, None, target).await
 }
 
 fn restore_of<'a>(storage: &'a Storage, note: &'a (dyn Fn(&restore::Place) + Send + Sync)) -> Restore<'a> {
@@ -44,7 +44,7 @@ async fn users_are_saved_with_all_keys_and_when_nothing_but_them_has_changed() {
         let target = Loaded::default();
         let restored = restored(&storage, &target).await.unwrap();
         assert_eq!((restored.through, restored.clients), (Revision(4), Clients::Users));
-        assert!(*target.users.lock().unwrap() == users(password), "{password}");
+        assert!(*target.users.lock() == users(password), "{password}");
     }
     let manifests = storage.manifests("orders").await.unwrap();
     let contents: Vec<Content> = manifests.iter().map(|manifest| manifest.content).collect();
@@ -66,15 +66,18 @@ async fn a_time_has_its_users_also_after_an_interruption_and_if_no_key_has_chang
         save_changes(&backups).await.unwrap();
     }
     let (target, noted) = (Loaded::default(), Mutex::new(None));
-    let note = |place: &restore::Place| *noted.lock().unwrap() = Some(place.clone());
+    let note = |place: &restore::Place| *noted.lock() = Some(place.clone());
     let restore = restore_of(&storage, &note);
-    *target.patience.lock().unwrap() = Some(0);
-    assert!(restore.run(Point::Time(2_500), None, &target).await.is_err());
-    assert!(*target.users.lock().unwrap() == users("second"));
-    *target.patience.lock().unwrap() = None;
-    let place = noted.lock().unwrap().clone();
-    restore.run(Point::Time(2_500), place.clone(), &target).await.unwrap();
-    assert!(*target.users.lock().unwrap() == users("second"));
+    *target.patience.lock() = Some(0);
+    assert!(restore.plainly(Point::Time(2_500), None, &target).await.is_err());
+    assert!(*target.users.lock() == users("second"));
+    *target.patience.lock() = None;
+    let place = noted.lock().clone();
+    restore
+        .plainly(Point::Time(2_500), place.clone(), &target)
+        .await
+        .unwrap();
+    assert!(*target.users.lock() == users("second"));
 
     // A program that knew nothing of users has loaded the keys alone.
     let old = place.map(|place| restore::Place {
@@ -83,7 +86,7 @@ async fn a_time_has_its_users_also_after_an_interruption_and_if_no_key_has_chang
         ..place
     });
     let target = Loaded::default();
-    let restored = restore.run(Point::Latest, old, &target).await.unwrap();
+    let restored = restore.plainly(Point::Latest, old, &target).await.unwrap();
     assert_eq!(restored.clients, Clients::Users);
 }
 
@@ -117,12 +120,12 @@ async fn users_that_change_while_segments_are_behind_the_last_keys_are_restored(
         }
     };
     tokio::select! {
-        ended = backups.follow(rhythm) => panic!("{ended:?}"),
+        ended = follow(&backups, rhythm) => panic!("{ended:?}"),
         () = change => {}
     }
     let target = Loaded::default();
     restored(&storage, &target).await.unwrap();
-    assert!(*target.users.lock().unwrap() == users("second"));
+    assert!(*target.users.lock() == users("second"));
 }
 
 #[tokio::test]
@@ -210,5 +213,5 @@ async fn damaged_users_are_refused_before_the_first_key_is_loaded() {
     let target = Loaded::default();
     let refused = restored(&storage, &target).await.unwrap_err().to_string();
     assert!(refused.starts_with(&format!("{path} is damaged")), "{refused}");
-    assert!(target.rows().is_empty() && target.finished.lock().unwrap().is_none());
+    assert!(target.rows().is_empty() && target.finished.lock().is_none());
 }

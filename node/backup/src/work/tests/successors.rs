@@ -33,7 +33,7 @@ async fn restore_into(etcd: &Etcd, storage: &Storage, point: Point) {
         report: &quietly,
         note: &|_| {},
     };
-    let restored = restore.run(point, None, &Loaded::default()).await.unwrap();
+    let restored = restore.plainly(point, None, &Loaded::default()).await.unwrap();
     etcd.change(|history| history.jumped = restored.revision.0);
 }
 
@@ -49,7 +49,7 @@ async fn assert_refused(etcd: &Etcd, storage: &Storage, next: &str) {
     for refused in [
         save_all(&backups).await.unwrap_err(),
         save_changes(&backups).await.unwrap_err(),
-        backups.follow(rhythm).await.unwrap_err(),
+        follow(&backups, rhythm).await.unwrap_err(),
     ] {
         assert!(refused.to_string().ends_with(next), "{refused}");
     }
@@ -70,9 +70,9 @@ async fn assert_follower_ends(etcd: &Etcd, other: &Etcd) {
         while storage.manifests("orders").await.unwrap().is_empty() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        etcd.change(|history| std::mem::swap(history, &mut *other.0.lock().unwrap()));
+        etcd.change(|history| std::mem::swap(history, &mut *other.0.lock()));
     };
-    let both = futures::future::join(backups.follow(rhythm), replace);
+    let both = futures::future::join(follow(&backups, rhythm), replace);
     let (ended, ()) = tokio::time::timeout(END_MAX, both).await.unwrap();
     let said = ended.unwrap_err().to_string();
     assert!(said.contains(REPLACED), "{said}");

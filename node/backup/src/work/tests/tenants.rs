@@ -92,7 +92,7 @@ async fn records_of_format_1_open_and_an_idle_keyspace_is_restored_up_to_its_che
             .write(&format!("_cluster/checkpoints/{CLUSTER}-_all.json"), json.into())
             .await
             .unwrap();
-        let restored = restore.run(Point::Time(time), None, &Loaded::default()).await;
+        let restored = restore.plainly(Point::Time(time), None, &Loaded::default()).await;
         assert_eq!(restored.is_ok(), is_restored, "{id} {revision} {time}");
     }
 }

@@ -32,11 +32,12 @@ use althing_wal::GroupWrite;
 use bytes::Bytes;
 use futures::executor::LocalPool;
 use futures::task::LocalSpawnExt;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -99,7 +100,7 @@ impl Env for Member {
             if self.now() >= until {
                 return Poll::Ready(());
             }
-            self.world.timers.lock().unwrap().push((until, context.waker().clone()));
+            self.world.timers.lock().push((until, context.waker().clone()));
             Poll::Pending
         })
         .await;
@@ -119,7 +120,7 @@ impl Rpc for Member {
             self.world
                 .pushed_events
                 .fetch_add(push.changes.events.len(), Ordering::Relaxed);
-            let subscribers = self.world.subscribers.lock().unwrap().clone();
+            let subscribers = self.world.subscribers.lock().clone();
             for layer in subscribers.iter().filter_map(Weak::upgrade) {
                 layer.watches.take_push(push.clone());
             }
@@ -187,11 +188,11 @@ impl Replicas for Member {
 
     fn store(&self, group: GroupId) -> Option<Arc<Store<Self>>> {
         let here = self.votes || group == GroupId::META;
-        let stores = self.world.stores.lock().unwrap();
+        let stores = self.world.stores.lock();
         stores.get(&group).filter(|_| here).cloned()
     }
 
-    async fn propose(&self, _: GroupId, _: Bytes) -> Result<(CommandResult, ()), ReplicaError> {
+    async fn propose(&self, _: GroupId, _: Bytes) -> Result<CommandResult, ReplicaError> {
         unused()
     }
 
@@ -203,7 +204,7 @@ impl Replicas for Member {
         let GroupRequest::Resolve { witness } = request else {
             unreachable!("no watch needs {request:?}")
         };
-        self.world.resolves.lock().unwrap().push(witness.term);
+        self.world.resolves.lock().push(witness.term);
         let index = self.store(group).unwrap().applied().position.index;
         Ok(Done::Read { index })
     }
@@ -234,7 +235,7 @@ impl Platform for Member {
         self.world
             .long_tasks
             .fetch_add(usize::from(task.is_long()), Ordering::Relaxed);
-        self.world.tasks.lock().unwrap().push(task);
+        self.world.tasks.lock().push(task);
     }
 }
 
@@ -251,7 +252,7 @@ impl Cluster {
         let world = Arc::new(World::default());
         for group in [GroupId::META, GroupId::FIRST_SHARD] {
             let store = Mvcc::open(MemStore::default(), group).unwrap();
-            world.stores.lock().unwrap().insert(group, Arc::new(store));
+            world.stores.lock().insert(group, Arc::new(store));
         }
         let mut cluster = Self {
             world,
@@ -268,7 +269,7 @@ impl Cluster {
     /// The request layer of a member with all replicas, or with none.
     pub(super) fn layer(&self, votes: bool) -> Arc<RequestLayer<Member>> {
         let world = Arc::clone(&self.world);
-        let mut subscribers = self.world.subscribers.lock().unwrap();
+        let mut subscribers = self.world.subscribers.lock();
         let layer = RequestLayer::new(Member { world, votes }, 1 + subscribers.len() as u64);
         subscribers.extend((!votes).then(|| Arc::downgrade(&layer)));
         layer
@@ -289,16 +290,16 @@ impl Cluster {
     }
 
     pub(super) fn store(&self, group: GroupId) -> Arc<Mvcc<MemStore>> {
-        Arc::clone(&self.world.stores.lock().unwrap()[&group])
+        Arc::clone(&self.world.stores.lock()[&group])
     }
 
     pub(super) fn add_store(&self, group: GroupId, store: Mvcc<MemStore>) {
-        self.world.stores.lock().unwrap().insert(group, Arc::new(store));
+        self.world.stores.lock().insert(group, Arc::new(store));
     }
 
     /// The replicas of a shard are closed.
     pub(super) fn close(&self, group: GroupId) {
-        self.world.stores.lock().unwrap().remove(&group);
+        self.world.stores.lock().remove(&group);
     }
 
     /// The sequencer allocates all revisions up to this one, and no write uses them.
@@ -383,13 +384,13 @@ impl Cluster {
 
     /// For each question to a shard's leader how far the shard is: the term that the member knew.
     pub(super) fn resolves(&self) -> Vec<Term> {
-        self.world.resolves.lock().unwrap().clone()
+        self.world.resolves.lock().clone()
     }
 
     /// Runs all tasks as far as they get without waiting.
     fn settle(&mut self) {
         loop {
-            let tasks = std::mem::take(&mut *self.world.tasks.lock().unwrap());
+            let tasks = std::mem::take(&mut *self.world.tasks.lock());
             let spawner = self.pool.spawner();
             let began = !tasks.is_empty();
             for task in tasks {
@@ -404,7 +405,7 @@ impl Cluster {
 
     /// Lets time pass until a task goes on; `false` if none does until this time.
     fn pass(&self, end: Now) -> bool {
-        let mut timers = self.world.timers.lock().unwrap();
+        let mut timers = self.world.timers.lock();
         let next = timers.iter().map(|(at, _)| *at).min().filter(|at| *at <= end);
         let now = next.unwrap_or(end);
         self.world.now.fetch_max(now.0, Ordering::Relaxed);

@@ -18,25 +18,23 @@ impl TenantMap<'_> {
         }
     }
 
-    /// Hides a tenant, cancels a load into it, and records that its shards are to close. During an upgrade, a tenant without a grace
-    /// period is dropped at once.
+    /// Hides a tenant, cancels a load into it, and records that its shards are to close.
     ///
     /// # Errors
-    /// If there is no such tenant, it is `default`, or a grace period needs the end of an upgrade.
+    /// If there is no such tenant, or it is `default`.
     pub fn delete(self, uid: &str, wall_seconds: u64, grace_seconds: u64) -> Result<TenantChange, TenantError> {
         let id = self.find(uid)?;
         let record = &self.state.keyspaces[&id];
         self.check_stays(&record.name)?;
         self.check_unprepared(&record.name)?;
         let dropped = self.state.drop_keyspace(&record.name)?;
-        if dropped.is_empty() || (grace_seconds == 0 && !self.is_upgraded()) {
+        if dropped.is_empty() {
             return Ok(dropped.into());
         }
         let (mut change, latest) = (TenantChange::default(), wall_seconds.saturating_add(grace_seconds));
         let (purge_at, is_closed) = if let TenantState::Deleted { purge_at, is_closed } = self.tenant(id).state {
             (purge_at.min(latest), is_closed)
         } else {
-            self.check_upgraded()?;
             if let Some((load, _)) = self.load_into(&record.name) {
                 self.discard(load, TenantState::Discarded, &mut change);
             }

@@ -19,7 +19,6 @@ const IN_DOUBT_SECONDS: u64 = 30;
 /// A tenant that leaves, or has left.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct DepartureRecord {
     /// Name of its keyspace.
     pub keyspace: String,
@@ -51,7 +50,6 @@ impl DepartureRecord {
 
 /// How far a departure is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum DepartureState {
     /// It may still be thawed.
     Frozen,
@@ -151,29 +149,20 @@ impl TenantMap<'_> {
         }
     }
 
-    /// [`Self::begin_departure_at`] without a time, so it is never [in doubt](DepartureRecord::is_in_doubt).
-    ///
-    /// # Errors
-    /// The same.
-    pub fn begin_departure(self, name: &str, from: &str, to: &str, to_name: &str) -> Result<TenantChange, TenantError> {
-        self.begin_departure_at(name, from, to, to_name, None)
-    }
-
     /// Records that a keyspace is to refuse all changes, because it moves `to` a load. `from` is the state id of what was copied.
     ///
     /// # Errors
     /// If the name has another keyspace by now, or something else is being done to it.
-    pub fn begin_departure_at(
+    pub fn begin_departure(
         self,
         name: &str,
         from: &str,
         to: &str,
         to_name: &str,
-        wall_seconds: Option<u64>,
+        wall_seconds: u64,
     ) -> Result<TenantChange, TenantError> {
         check_text("to", to)?;
         check_text("toName", to_name)?;
-        self.check_migrations()?;
         if self.departure(name)?.is_some_and(|found| found.to == to) {
             return Ok(TenantChange::default());
         }
@@ -211,7 +200,7 @@ impl TenantMap<'_> {
             to_name: to_name.to_owned(),
             operation: change.keyspace(self.state, id).frozen.unwrap_or_default() & !FREEZE_BIT,
             state: DepartureState::Frozen,
-            frozen_at: wall_seconds,
+            frozen_at: Some(wall_seconds),
         };
         put(&mut change, departure, DepartureState::Frozen);
         Ok(change)

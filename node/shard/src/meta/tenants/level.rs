@@ -35,15 +35,13 @@ impl TenantMap<'_> {
         self.rows.level()
     }
 
-    /// Also true beside a member that has joined and not reported yet, if the cluster has that level.
-    pub(super) fn all_members_know(self, level: FeatureLevel) -> bool {
-        let mut members = self.state.members.values();
-        self.level() >= level || (self.state.version > 0 && members.all(|member| member.features >= level))
-    }
-
     /// Raises the level once all members have reported this release's.
     pub(super) fn raise_level(self, change: &mut TenantChange) {
-        if self.level() < FeatureLevel::CURRENT && self.all_members_know(FeatureLevel::CURRENT) {
+        let mut members = self.state.members.values();
+        if self.level() < FeatureLevel::CURRENT
+            && self.state.version > 0
+            && members.all(|member| member.features >= FeatureLevel::CURRENT)
+        {
             change.put_level(FeatureLevel::CURRENT);
         }
     }

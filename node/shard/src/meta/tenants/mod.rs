@@ -24,7 +24,7 @@ pub use preparation::PreparationRecord;
 pub use rows::{LoadFailure, LoadRecord, OrderOutcome, OrderRecord, TenantRecord, TenantRows, TenantState};
 pub use staging::{ClosedShards, LoadSpec, load_name};
 
-use crate::map::{FeatureLevel, KeyspaceId, KeyspaceRecord, KeyspaceState};
+use crate::map::{KeyspaceId, KeyspaceRecord, KeyspaceState};
 use crate::meta::{Counters, KeyspaceSpec, MetaChange, MetaError, MetaState};
 use althing_store::ops::Txn;
 use bytes::Bytes;
@@ -38,7 +38,6 @@ const UPKEEP_ROWS_MAX: usize = 512;
 
 /// Why a request about a tenant was refused. Nothing was changed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum TenantError {
     /// The map refuses it.
     #[error(transparent)]
@@ -165,33 +164,6 @@ impl<'a> TenantMap<'a> {
             .ok_or_else(|| TenantError::NotFound(format!("there is no tenant {uid:?}; it may have been purged")))
     }
 
-    /// Whether all members hide staged and deleted keyspaces, and know the floors of terms.
-    #[must_use]
-    pub fn is_upgraded(self) -> bool {
-        self.all_members_know(FeatureLevel::TENANTS)
-    }
-
-    fn check_upgraded(self) -> Result<(), TenantError> {
-        if self.is_upgraded() {
-            return Ok(());
-        }
-        let why = "a member runs an earlier release, or has not reported its own yet; finish the upgrade";
-        Err(TenantError::NotNow(why.to_owned()))
-    }
-
-    /// Whether all members know departures and prepared loads.
-    #[must_use]
-    pub fn supports_migrations(self) -> bool {
-        self.all_members_know(FeatureLevel::MIGRATIONS)
-    }
-
-    fn check_migrations(self) -> Result<(), TenantError> {
-        let why = "a member runs a release without migrations; finish the upgrade";
-        self.supports_migrations()
-            .then_some(())
-            .ok_or_else(|| TenantError::NotNow(why.to_owned()))
-    }
-
     /// Refuses the name of a keyspace that is hidden.
     ///
     /// # Errors
@@ -235,7 +207,7 @@ impl<'a> TenantMap<'a> {
         let id = KeyspaceId(self.state.counters.next_keyspace);
         let is_any_gone = self.state.keyspaces.len() < (id.0 - KeyspaceId::DEFAULT.0) as usize;
         let mut tenant = self.tenant(id);
-        if self.is_upgraded() && (is_replaced || is_any_gone) {
+        if is_replaced || is_any_gone {
             tenant.term_floor = u64::from(id.0) * TERMS_PER_KEYSPACE;
         }
         (id, tenant)

@@ -13,7 +13,6 @@ const NOTE_BYTES_MAX: usize = 64 << 10;
 /// A load whose source may have stopped for it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct PreparationRecord {
     /// What another mover needs to finish or undo the switch.
     pub note: String,
@@ -85,7 +84,6 @@ impl TenantMap<'_> {
         note: &str,
         layout: Option<&KeyspaceSpec>,
     ) -> Result<TenantChange, TenantError> {
-        self.check_migrations()?;
         self.check_not_aborted(id)?;
         let (mut load, mut change) = (self.load(id)?.clone(), TenantChange::default());
         if note.len() > NOTE_BYTES_MAX || self.preparation(id)?.is_some_and(|prepared| prepared.note != note) {

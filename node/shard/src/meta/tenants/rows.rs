@@ -21,7 +21,6 @@ pub(super) const MIGRATIONS: &str = "tenants/migrations/";
 /// The tenant of one keyspace.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct TenantRecord {
     /// The cluster id and the id of the tenant's first keyspace.
     pub uid: String,
@@ -70,7 +69,6 @@ impl TenantRecord {
 /// What a keyspace is to its tenant.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all_fields = "camelCase")]
-#[non_exhaustive]
 pub enum TenantState {
     /// The one that clients use.
     Live,
@@ -97,7 +95,6 @@ pub enum TenantState {
 /// A staged load.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct LoadRecord {
     /// The name that it gets, and its settings if it replaces no keyspace.
     pub(super) wanted: KeyspaceRecord,
@@ -125,7 +122,6 @@ impl LoadRecord {
 
 /// Why a load does not fit.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
-#[non_exhaustive]
 pub enum LoadFailure {
     /// It needs more than this quota.
     #[error("the keys do not fit the quota of {0} bytes; nothing was changed. Raise the quota, and load them again")]
@@ -145,7 +141,6 @@ pub enum LoadFailure {
 /// An order to roll a keyspace back.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct OrderRecord {
     /// Name of the keyspace.
     pub keyspace: String,
@@ -163,7 +158,6 @@ pub struct OrderRecord {
 
 /// How an order was spent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum OrderOutcome {
     /// It has replaced the keyspace.
     Done,

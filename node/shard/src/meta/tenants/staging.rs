@@ -6,7 +6,7 @@ use super::{
     TenantMap, TenantRecord, TenantState,
 };
 use crate::map::{KeyspaceId, KeyspaceRecord, KeyspaceState, RetainedHistory, Work};
-use crate::meta::{Counters, KeyspaceSpec, MetaError};
+use crate::meta::{Counters, KeyspaceSpec};
 use crate::scheduler::Observed;
 use althing_store::FREEZE_BIT;
 use althing_store::partition::RevisionSource;
@@ -30,7 +30,6 @@ pub fn load_name(id: KeyspaceId) -> String {
 
 /// A request for a load.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct LoadSpec {
     /// Name of the keyspace.
     pub keyspace: String,
@@ -52,7 +51,6 @@ pub struct LoadSpec {
 
 /// What has become of the shards that a load replaces.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum ClosedShards {
     /// All are sealed with this operation, and have no write that may not be replaced.
     All(u64),
@@ -134,7 +132,6 @@ impl<'a> TenantMap<'a> {
             return Err(TenantError::Invalid(format!("keyspace {name:?} is loaded in place")));
         }
         check_text("key", &spec.key)?;
-        self.check_upgraded()?;
         if let Some((id, holder)) = &spec.order
             && self.open_order(name, id, spec.replaces)?.holder != *holder
         {
@@ -307,7 +304,6 @@ impl<'a> TenantMap<'a> {
     fn check_swap(self, id: KeyspaceId) -> Result<&'a LoadRecord, TenantError> {
         let (load, tenant) = (self.load(id)?, self.tenant(id));
         let wanted = self.settings(load);
-        self.check_upgraded()?;
         self.check_target(&load.wanted.name, load.replaces)?;
         self.check_uid(&tenant.uid, load.replaces)?;
         if tenant.has_moved_in && load.replaces.is_none() && !self.is_prepared(id) {
@@ -413,22 +409,5 @@ impl<'a> TenantMap<'a> {
             }
             (room.disk_free < bytes.min(VOLUME_MARGIN_BYTES)).then_some(LoadFailure::Volume(*member))
         })
-    }
-
-    /// As [`MetaState::freeze_keyspace`](crate::meta::MetaState::freeze_keyspace), which never expires.
-    ///
-    /// # Errors
-    /// Also if the keyspace is hidden, a load has frozen it, or a member is of an earlier release.
-    pub fn freeze_keyspace(self, name: &str) -> Result<TenantChange, TenantError> {
-        self.check_visible(name)?;
-        if self
-            .load_into(name)
-            .is_some_and(|(_, load)| self.seal_of(load).is_some())
-        {
-            let (name, why) = (name.to_owned(), "a load is replacing it");
-            return Err(MetaError::NotFreezable { name, why }.into());
-        }
-        self.check_upgraded()?;
-        Ok(self.state.freeze_keyspace(name)?.into())
     }
 }

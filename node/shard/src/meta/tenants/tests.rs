@@ -1,5 +1,5 @@
 use super::*;
-use crate::map::{ClusterClients, KeyspaceAccess, MemberRecord};
+use crate::map::{ClusterClients, FeatureLevel, KeyspaceAccess, MemberRecord};
 use althing_raft::ids::MemberId;
 
 const BLUE: KeyspaceId = KeyspaceId(2);
@@ -273,19 +273,12 @@ fn a_deleted_tenant_that_an_earlier_release_has_thawed_is_not_purged() {
 }
 
 #[test]
-fn an_upgrade_gives_uids_that_outlive_the_clusters_id_and_nothing_is_hidden_before_its_end() {
+fn an_upgrade_gives_uids_that_outlive_the_clusters_id() {
     let mut meta = Meta::new();
-    meta.0.members.get_mut(&MemberId(1)).unwrap().features = FeatureLevel::FREEZE;
     meta.run(|map| Ok(map.upkeep(0, || Some("secret".to_owned()))));
     assert!(meta.map().upkeep(0, || unreachable!()).is_empty());
     assert_eq!(TenantMap::new(&meta.0, &meta.1, 0xc2).find(UID), Ok(BLUE));
     assert!(!format!("{:?}", meta.1).contains("secret"));
-    for refused in [
-        meta.map().delete(UID, 0, 1),
-        meta.map().stage(&rollback(BLUE, "a"), |_| true),
-    ] {
-        assert!(matches!(refused, Err(TenantError::NotNow(_))));
-    }
 }
 
 #[test]
@@ -300,13 +293,12 @@ fn the_level_rises_with_the_last_member_and_one_that_joins_without_a_report_does
         meta.run(|map| Ok(map.upkeep(0, || None)));
         meta.map().level()
     };
-    assert!(level_beside(&mut meta, 2, FeatureLevel::MIGRATIONS) < FeatureLevel::CLOSED);
+    assert!(level_beside(&mut meta, 2, FeatureLevel::OLDEST_PEER) < FeatureLevel::CLOSED);
     assert_eq!(level_beside(&mut meta, 2, FeatureLevel::CLOSED), FeatureLevel::CLOSED);
     assert_eq!(
         level_beside(&mut meta, 3, FeatureLevel::default()),
         FeatureLevel::CLOSED
     );
-    assert!(meta.map().is_upgraded() && meta.map().supports_migrations());
     meta.run(|map| {
         map.stage(
             &LoadSpec {
@@ -317,6 +309,25 @@ fn the_level_rises_with_the_last_member_and_one_that_joins_without_a_report_does
         )
     });
     assert!(meta.map().load(LOAD).is_ok());
+}
+
+#[test]
+fn a_member_that_joins_and_never_reports_changes_nothing_for_a_deletion_or_a_load_before_the_level_has_risen() {
+    let mut meta = Meta::new();
+    meta.0.members.insert(MemberId(2), MemberRecord::default());
+    meta.run(|map| Ok(map.upkeep(0, || None)));
+    assert!(meta.map().level() < FeatureLevel::OLDEST_PEER);
+    let load = LoadSpec {
+        order: None,
+        ..rollback(BLUE, "a")
+    };
+    meta.run(|map| map.stage(&load, |_| false));
+    assert!(meta.map().tenant(LOAD).term_floor > 0);
+    meta.run(|map| map.delete(UID, 0, 0));
+    assert!(matches!(
+        meta.map().tenant(BLUE).state,
+        TenantState::Deleted { is_closed: false, .. }
+    ));
 }
 
 #[test]
@@ -399,7 +410,7 @@ fn rows_of_format_1_are_read_and_written_as_recorded() {
 impl Meta {
     fn leaving() -> (Self, u64) {
         let mut meta = Self::new();
-        meta.run(|map| map.begin_departure("blue", UID, "00000000000000c2-5", "next"));
+        meta.run(|map| map.begin_departure("blue", UID, "00000000000000c2-5", "next", 0));
         let operation = meta.map().departure("blue").unwrap().unwrap().operation;
         assert!(meta.map().hand_over("blue", operation).is_empty(), "it is not closed");
         meta.run(|map| Ok(map.close_departure("blue", operation)));
@@ -411,7 +422,7 @@ impl Meta {
 fn a_thaw_excludes_the_handover_also_after_another_freeze() {
     let (mut meta, operation) = Meta::leaving();
     meta.run(|map| Ok(map.thaw_departure("blue", operation)));
-    meta.run(|map| map.begin_departure("blue", UID, "00000000000000c2-5", "next"));
+    meta.run(|map| map.begin_departure("blue", UID, "00000000000000c2-5", "next", 0));
     assert!(
         meta.map().close_departure("blue", operation).is_empty() && meta.map().hand_over("blue", operation).is_empty()
     );
@@ -420,7 +431,7 @@ fn a_thaw_excludes_the_handover_also_after_another_freeze() {
 #[test]
 fn a_freeze_that_has_outlasted_a_loss_of_its_cluster_ends_only_when_told() {
     let mut meta = Meta::new();
-    meta.run(|map| map.begin_departure_at("blue", UID, "00000000000000c2-5", "next", Some(1_000)));
+    meta.run(|map| map.begin_departure("blue", UID, "00000000000000c2-5", "next", 1_000));
     let (map, frozen) = (meta.map(), meta.map().departure("blue").unwrap().unwrap());
     let expires = |now| !map.expire_departure("blue", frozen.operation, now).is_empty();
     assert_eq!(

@@ -69,7 +69,7 @@ fn a_cache_catches_up_with_many_changes_whether_or_not_they_are_compacted() {
         &mut command,
     );
     let compacted = cluster.join(&cluster.spawn(async move { node.propose(GroupId::META, command.into()).await }));
-    assert!(compacted.unwrap().0.result.is_ok());
+    assert!(compacted.unwrap().result.is_ok());
     assert_eq!(late.shard_maps.current().state, map);
 }
 

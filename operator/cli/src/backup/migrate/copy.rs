@@ -1,6 +1,5 @@
 //! What all migrations do before their switch: copy, compare, follow, and say how far they are.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
 use althing_admin::migration::{MigrationProgress, MoverPhase, PreparationAction, SwitchRequest};
@@ -11,6 +10,7 @@ use althing_backup::target::stage::Stage;
 use althing_backup::work::Progress;
 use althing_backup::work::import::Import;
 use althing_backup::{Revision, Source};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -36,7 +36,7 @@ pub(super) fn describe(phase: MoverPhase) -> &'static str {
         MoverPhase::Comparing => "compares the keys",
         MoverPhase::Following => "all keys are the same, and changes follow",
         MoverPhase::AwaitingQuiet => "the etcd is still written to, so the switch waits: stop its clients",
-        MoverPhase::Switching | _ => "switches",
+        MoverPhase::Switching => "switches",
     }
 }
 
@@ -100,7 +100,7 @@ impl Migration<'_> {
                 .await?;
             same_keys(&compared, &self.reach.keyspace)?;
             enter(MoverPhase::Following);
-            let witness = witness.lock().ok().and_then(|witness| witness.clone());
+            let witness = witness.lock().clone();
             let identity = SourceIdentity {
                 source,
                 cluster,

@@ -15,7 +15,7 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
 
 use super::copy::ReadyCopy;
-use super::{Migration, SwitchNote, of_other_source, supported};
+use super::{Migration, SwitchNote, of_other_source};
 use crate::backup::failure::Failure;
 use crate::backup::reach::Reach;
 use crate::backup::tell;
@@ -182,7 +182,7 @@ impl Migration<'_> {
         let (keyspace, admin) = (&self.reach.keyspace, from.target()?);
         // The mover that has brought it to the source may have died before its last step.
         settle_departure(&self.target, &admin, self.caller(), None).await?;
-        let (there, here) = (supported(&admin).await?, self.target.migration().await?);
+        let (there, here) = (admin.migration().await?, self.target.migration().await?);
         if there.cluster == here.cluster {
             return Err(Failure::refusal("source and target are the same cluster"));
         }
@@ -229,7 +229,7 @@ impl Migration<'_> {
                 "{keyspace} has client CAs, so its target needs TLS"
             )));
         }
-        if admin.tenants().await?.0.is_closed_by_default() && !self.target.tenants().await?.0.is_closed_by_default() {
+        if admin.tenants().await?.is_closed_by_default() && !self.target.tenants().await?.is_closed_by_default() {
             return Err(Failure::refusal(format!(
                 "the target has members of 0.1, which would open {keyspace} to all of its clients\n  upgrade the target first"
             )));

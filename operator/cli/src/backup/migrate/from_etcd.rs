@@ -116,7 +116,7 @@ impl Migration<'_> {
             .await?
             .map_or_else(|| self.target.request.clone(), |keyspace| keyspace.settings());
         layout.port = self.args.port.or(layout.port);
-        Ok(self.target.close(layout).await?.id)
+        Ok(self.target.close(layout, None).await?.id)
     }
 
     async fn take_over(&self, source: &EtcdSource) -> Result<(Revision, MigrationProgress), Failure> {
@@ -144,8 +144,10 @@ impl Migration<'_> {
             facts: &self.args.facts,
             target: &self.target,
         };
-        let mut request = StageRequest::default();
-        request.needs_login = examination.run().await?;
+        let mut request = StageRequest {
+            needs_login: examination.run().await?,
+            ..StageRequest::default()
+        };
         plan_fence().await?;
 
         request.replaces = Some(self.close().await?);
@@ -173,8 +175,10 @@ impl Migration<'_> {
             raise_checked(&fence).await?;
             work.hurry().await?;
             work.finish().await?;
-            let mut freeze = FreezeRequest::default();
-            freeze.keep_users = true;
+            let freeze = FreezeRequest {
+                keep_users: true,
+                ..FreezeRequest::default()
+            };
             swap_unsaved(stage, freeze, keyspace).await
         };
         self.copy(source, request, Some(&examination), switch).await
