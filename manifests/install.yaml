@@ -3658,7 +3658,7 @@ spec:
                 maxLength: 64
                 type: string
                 x-kubernetes-validations:
-                - message: spec.version must be a version such as 0.1.0 or 0.2.0-rc.1, without a leading v
+                - message: spec.version must be a version such as 0.2.0 or 0.3.0-rc.1, without a leading v
                   rule: self.matches('^[0-9]+[.][0-9]+[.][0-9]+(-[0-9A-Za-z.-]+)?$')
               volumeRetention:
                 default:
@@ -6005,6 +6005,12 @@ spec:
             description: Status of a `ShardLayout`.
             nullable: true
             properties:
+              accessVersion:
+                description: >-
+                  Identifies the recipients, CAs and users that were in force last. A deleted
+                  layout stays until they are those of its spec.
+                nullable: true
+                type: string
               admitsClusterClients:
                 description: >-
                   Whether the certificates of the cluster's clients open the keyspace. Absent for

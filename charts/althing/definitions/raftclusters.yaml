@@ -1746,7 +1746,7 @@ spec:
                 maxLength: 64
                 type: string
                 x-kubernetes-validations:
-                - message: spec.version must be a version such as 0.1.0 or 0.2.0-rc.1, without a leading v
+                - message: spec.version must be a version such as 0.2.0 or 0.3.0-rc.1, without a leading v
                   rule: self.matches('^[0-9]+[.][0-9]+[.][0-9]+(-[0-9A-Za-z.-]+)?$')
               volumeRetention:
                 default:

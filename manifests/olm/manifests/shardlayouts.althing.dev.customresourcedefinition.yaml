@@ -1061,6 +1061,12 @@ spec:
             description: Status of a `ShardLayout`.
             nullable: true
             properties:
+              accessVersion:
+                description: >-
+                  Identifies the recipients, CAs and users that were in force last. A deleted
+                  layout stays until they are those of its spec.
+                nullable: true
+                type: string
               admitsClusterClients:
                 description: >-
                   Whether the certificates of the cluster's clients open the keyspace. Absent for
