@@ -81,10 +81,6 @@ pub const ANNOTATION_HOSTS: &str = "althing.dev/hosts";
 /// pod at once, and not within minutes.
 pub const ANNOTATION_CERTIFICATES: &str = "althing.dev/certificates";
 
-/// The reason of the condition `CertificatesValid` while clients move from the operator's certificate to that of cert-manager
-/// or of a person. Until then they use the former.
-pub const REASON_CLIENTS_MOVE: &str = "ClientsMove";
-
 /// The name of the members' container.
 pub const CONTAINER: &str = "member";
 /// The entry of Secrets with the authorities to trust, as Kubernetes and cert-manager name it.

@@ -131,7 +131,7 @@ async fn a_copied_keyspace_keeps_revisions_and_leases_and_serves_once_it_is_comp
     // The users of a keyspace may take more bytes than a batch of keys.
     match admin.load_users("copy", vec![0_u8; 10 << 20]).await.unwrap_err() {
         AdminError::Refused { problem, .. } => assert!(problem.message.contains("damaged"), "{}", problem.message),
-        error @ AdminError::Transport { .. } => panic!("{error}"),
+        error @ (AdminError::Silent { .. } | AdminError::Status { .. }) => panic!("{error}"),
     }
     let mut early = watch(&node, 0).await;
     let ended = loop {

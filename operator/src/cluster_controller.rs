@@ -134,7 +134,7 @@ async fn reconcile_cluster(guarded: &DeserializeGuard<RaftCluster>, context: &Co
                 return Err(error.into());
             };
             let held = Held {
-                reason: Reason::Invalid.word(),
+                reason: Reason::Invalid,
                 message: format!("{error}. Until that is corrected, the last valid spec applies"),
                 passes: false,
             };
@@ -278,7 +278,7 @@ fn next_look(plan: &Plan) -> Duration {
     let waits = || plan.waits.iter().filter(|wait| wait.reason != Reason::Paused);
     if !plan.steps.is_empty() {
         AFTER_STEPS
-    } else if waits().any(|wait| !Reason::includes(&LASTING, wait.reason)) {
+    } else if waits().any(|wait| !LASTING.contains(&wait.reason)) {
         WHILE_WAITING
     } else if waits().next().is_some() || !plan.blocked.is_empty() {
         WHILE_BLOCKED
@@ -300,11 +300,14 @@ mod tests {
             message: String::new(),
         };
         for (reasons, expected) in [
-            (&["Paused"][..], SETTLED),
-            (&["NodeLost"], WHILE_BLOCKED),
-            (&["NodeLost", "LearnerBehind"], WHILE_WAITING),
+            (&[Reason::Paused][..], SETTLED),
+            (&[Reason::NodeLost], WHILE_BLOCKED),
+            (&[Reason::NodeLost, Reason::LearnerBehind], WHILE_WAITING),
             // No node has room for the member that is to stand in.
-            (&["VolumeTerminating", "MemberPending", "VolumesDeleted"], WHILE_BLOCKED),
+            (
+                &[Reason::VolumeTerminating, Reason::MemberPending, Reason::VolumesDeleted],
+                WHILE_BLOCKED,
+            ),
             (&[], SETTLED),
         ] {
             let plan = Plan {

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use althing_admin::client::AdminConnector;
 use backon::{BackoffBuilder, ExponentialBuilder};
 use kube::Client;
 use kube::runtime::events::{Recorder, Reporter};
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::admin::AdminClient;
 use crate::backup::{RecordedOrders, TenantBackups};
 use crate::certificates::Standing;
 use crate::layout::{Checked, DeclaredLayout, KeyspaceService, LayoutCache};
@@ -30,7 +30,7 @@ const LONGEST_RETRY: Duration = Duration::from_secs(30);
 pub(crate) struct Context {
     pub(crate) client: Client,
     /// Calls members without TLS.
-    plain: AdminClient,
+    plain: AdminConnector,
     /// How the certificates of clusters with TLS stand, by `namespace/cluster`.
     standings: Mutex<BTreeMap<String, Standing>>,
     pub(crate) recorder: Recorder,
@@ -75,7 +75,7 @@ pub(crate) struct ClusterNotes {
 type KeyspaceSecrets = BTreeMap<String, BTreeMap<String, Checked<()>>>;
 
 impl Context {
-    pub(crate) fn new(client: Client, admin: AdminClient, metrics: Metrics, settings: Settings) -> Self {
+    pub(crate) fn new(client: Client, admin: AdminConnector, metrics: Metrics, settings: Settings) -> Self {
         let reporter = Reporter {
             controller: FIELD_MANAGER.into(),
             instance: Some(settings.pod_name.clone()),
@@ -118,7 +118,7 @@ impl Context {
     }
 
     /// The client of the admin API for the members of a cluster, by `namespace/cluster`.
-    pub(crate) fn admin(&self, cluster: &str) -> AdminClient {
+    pub(crate) fn admin(&self, cluster: &str) -> AdminConnector {
         let standings = self.standings();
         let admin = standings.get(cluster).and_then(|standing| standing.admin.as_ref());
         admin.unwrap_or(&self.plain).clone()

@@ -45,7 +45,7 @@ pub(crate) async fn refusal(pods: &Api<Pod>, new: &Pod, old: Option<&Pod>) -> Op
     }
     let error = Error::kube(format!("create pod {} as declared (dry run)", new.name_any()))(error);
     Some(Held {
-        reason: Reason::PodRefused.word(),
+        reason: Reason::PodRefused,
         message: format!("no member is restarted: {error}"),
         passes: !error.is_refusal(),
     })

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use althing_admin::client::AdminError;
 use althing_crds::{InvalidResource, names};
 use kube::core::Status;
-
-use crate::admin::AdminError;
 
 /// Why a reconciliation failed.
 #[derive(Debug, thiserror::Error)]
@@ -127,7 +126,7 @@ impl Error {
             Self::Invalid(_) | Self::Unreadable { .. } => ErrorAction::Edit,
             Self::Stale(_) => ErrorAction::LookAgain,
             Self::Kube { source, .. } if is_conflict(source) => ErrorAction::LookAgain,
-            Self::Node { source, .. } if source.passes() => ErrorAction::LookAgain,
+            Self::Node { source, .. } if crate::admin::passes(source) => ErrorAction::LookAgain,
             Self::Kube { .. }
             | Self::NameTaken { .. }
             | Self::Node { .. }

@@ -103,10 +103,10 @@ impl Executor<'_> {
                 };
                 let (admin, url) = (&self.world.admin, self.url(*ordinal)?);
                 if self.raw.spec.restore_from.is_some() {
-                    let response = admin.post(url, BOOTSTRAP_LOADING_PATH, &request).await;
+                    let response = admin.at(url).post(BOOTSTRAP_LOADING_PATH, &request).await;
                     self.node("bootstrap the cluster for spec.restoreFrom", response)
                 } else {
-                    self.node("bootstrap the cluster", admin.bootstrap(url, &request).await)
+                    self.node("bootstrap the cluster", admin.at(url).bootstrap(&request).await)
                 }
             }
             Step::AddLearner {
@@ -123,7 +123,7 @@ impl Executor<'_> {
                 };
                 self.node(
                     "promote a learner",
-                    self.world.admin.promote(self.leader()?, &member.0, &guard).await,
+                    self.world.admin.at(self.leader()?).promote(&member.0, &guard).await,
                 )
             }
             Step::TransferLeader { from: _, to } => {
@@ -132,16 +132,21 @@ impl Executor<'_> {
                 let group = group.ok_or_else(|| Error::Stale("there is no leader to ask".into()))?;
                 self.node(
                     "move leadership",
-                    self.world.admin.transfer(self.leader()?, group, &request).await,
+                    self.world
+                        .admin
+                        .at(self.leader()?)
+                        .transfer_leader(group, &request)
+                        .await
+                        .map(drop),
                 )
             }
             Step::Drain { member } => self.node(
                 "empty a member",
-                self.world.admin.drain(self.leader()?, &member.0, true).await,
+                self.world.admin.at(self.leader()?).drain(&member.0).await.map(drop),
             ),
             Step::Undrain { member } => self.node(
                 "let a member take replicas",
-                self.world.admin.drain(self.leader()?, &member.0, false).await,
+                self.world.admin.at(self.leader()?).undrain(&member.0).await.map(drop),
             ),
             Step::RemoveMember {
                 member,
@@ -150,7 +155,13 @@ impl Executor<'_> {
                 "remove a member",
                 self.world
                     .admin
-                    .remove(self.leader()?, &member.0, *expected_config_index)
+                    .at(self.leader()?)
+                    .remove(
+                        &member.0,
+                        &ConfigGuard {
+                            expected_config_index: Some(*expected_config_index),
+                        },
+                    )
                     .await,
             ),
         }
@@ -244,11 +255,11 @@ impl Executor<'_> {
         };
         self.node(
             "add a learner",
-            self.world.admin.add_learner(self.leader()?, &request).await,
+            self.world.admin.at(self.leader()?).add_learner(&request).await,
         )
     }
 
-    fn node(&self, doing: &str, outcome: Result<(), crate::admin::AdminError>) -> Result<(), Error> {
+    fn node(&self, doing: &str, outcome: Result<(), althing_admin::client::AdminError>) -> Result<(), Error> {
         outcome.map_err(|source| Error::Node {
             doing: format!("{doing} of {}", self.cluster.name),
             source,

@@ -76,7 +76,7 @@ pub(crate) async fn tell(
         }
         has_news = true;
         let request = LabelsRequest { labels };
-        if let Err(error) = world.admin.set_labels(leader, &member.0, &request).await {
+        if let Err(error) = world.admin.at(leader).set_labels(&member.0, &request).await {
             tracing::warn!(cluster = cluster.name, %member, %error, "cannot tell the leader the member's labels");
         }
     }

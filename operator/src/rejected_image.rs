@@ -41,7 +41,7 @@ pub(crate) fn find(
 /// `served` is the image that members start with instead.
 pub(crate) fn held(RejectedImage { image, member, .. }: &RejectedImage, served: &str) -> Held {
     Held {
-        reason: Reason::VersionRefused.word(),
+        reason: Reason::VersionRefused,
         message: format!(
             "image {image} cannot read the storage format of {member}. No data was changed, and members start with {served}; \
              declare that image again, or restore a backup into a new cluster"

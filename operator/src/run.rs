@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use althing_admin::client::AdminConnector;
 use althing_crds::{
     KeyspaceMigration, RaftBackup, RaftBackupSchedule, RaftCluster, RaftRecovery, RaftRestore, ShardLayout, names,
 };
@@ -28,7 +29,6 @@ use serde::de::DeserializeOwned;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-use crate::admin::AdminClient;
 use crate::apply::namespace_of;
 use crate::backup::{self, Run, schedule};
 use crate::certificates::readers;
@@ -73,7 +73,7 @@ pub(crate) enum RunError {
     Config(kube::config::InferConfigError),
     /// The client of the members cannot be created.
     #[error("cannot set up the client for nodes: {0}")]
-    Admin(rustls::Error),
+    Admin(String),
     /// The HTTP port cannot be opened.
     #[error("cannot serve on {address}: {source}")]
     Listen {
@@ -112,7 +112,7 @@ pub(crate) async fn run(settings: Settings) -> Result<(), RunError> {
     let mut config = kube::Config::infer().await.map_err(RunError::Config)?;
     config.proxy_url = althing_admin::http::kubernetes_proxy(&config.cluster_url, config.proxy_url);
     let client = Client::try_from(config).map_err(RunError::Client)?;
-    let admin = AdminClient::plain().map_err(RunError::Admin)?;
+    let admin = crate::admin::connector(None).map_err(RunError::Admin)?;
     let mut election = Election::new(client.clone(), &settings);
     let context = OnceLock::new();
     let work = act(client, admin, metrics.clone(), settings, health, stopped, &context);
@@ -168,7 +168,7 @@ async fn lead(election: &mut Election, work: impl Future<Output = ()>, metrics: 
 /// Runs the controllers, after the platform has answered how it assigns users.
 async fn act(
     client: Client,
-    admin: AdminClient,
+    admin: AdminConnector,
     metrics: Metrics,
     mut settings: Settings,
     health: Health,

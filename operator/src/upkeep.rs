@@ -191,7 +191,7 @@ pub(crate) fn unfinished_growth(
         )
     };
     Some(Held {
-        reason: Reason::VolumeGrowing.word(),
+        reason: Reason::VolumeGrowing,
         message: format!(
             "spec.storage.size is {}, and the volume of {name} has {size} until its storage driver has enlarged it. {told}",
             cluster.volumes.size

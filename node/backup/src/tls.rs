@@ -1,9 +1,11 @@
 //! Certificates for calls to servers with TLS.
 
 use crate::BackupError;
-use althing_admin::http::{HostResolver, describe};
+use althing_admin::client::AdminConnector;
+use althing_admin::http::HostResolver;
 use hyper_rustls::{DefaultServerNameResolver, FixedServerNameResolver, HttpsConnector, ResolveServerName};
 use hyper_util::client::legacy::connect::HttpConnector;
+use reqwest::ClientBuilder;
 use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -36,7 +38,7 @@ impl Tls {
     /// For calls of etcd's API, also without TLS. The endpoint must be connected with this connector.
     ///
     /// # Errors
-    /// As [`Tls::http_client`].
+    /// As [`Tls::admin_connector`].
     pub fn grpc(
         &self,
         server: Uri,
@@ -64,9 +66,12 @@ impl Tls {
     ///
     /// # Errors
     /// `Key` if a certificate, the private key or the host name cannot be used.
-    pub fn http_client(&self, builder: reqwest::ClientBuilder) -> Result<reqwest::Client, BackupError> {
-        let client = builder.tls_backend_preconfigured(self.client_config()?).build();
-        client.map_err(|error| unusable(describe(error)))
+    pub fn admin_connector(
+        &self,
+        configure: fn(ClientBuilder) -> ClientBuilder,
+    ) -> Result<AdminConnector, BackupError> {
+        let tls = self.client_config()?;
+        AdminConnector::new(|builder| configure(builder).tls_backend_preconfigured(tls)).map_err(unusable)
     }
 
     fn client_config(&self) -> Result<ClientConfig, BackupError> {
@@ -85,7 +90,7 @@ impl Tls {
         althing_tls::client_config(certificates(&self.authorities)?, self.host.as_deref(), identity).map_err(unusable)
     }
 
-    /// As [`Tls::http_client`], for a program that uses hyper itself.
+    /// As [`Tls::admin_connector`], for a program that uses hyper itself.
     ///
     /// # Errors
     /// The same.

@@ -409,7 +409,8 @@ impl Node {
                 // An earlier try took effect after its answer.
                 return Ok(listed);
             }
-            later(admin.remove(member, &guard).await)
+            later(admin.remove(member, &guard).await)?;
+            admin.members().await.map_err(|error| error.to_string())
         })
         .await
     }
@@ -468,7 +469,7 @@ fn later<T>(changed: Result<T, AdminError>) -> Result<T, String> {
 pub(crate) fn refusal<T: Debug>(outcome: Result<T, AdminError>) -> Problem {
     match outcome.unwrap_err() {
         AdminError::Refused { problem, .. } => problem,
-        error @ AdminError::Transport { .. } => panic!("{error}"),
+        error @ (AdminError::Silent { .. } | AdminError::Status { .. }) => panic!("{error}"),
     }
 }
 

@@ -158,7 +158,7 @@ pub(crate) fn secret(cluster: &RaftCluster, layout: Option<&ShardLayout>) -> Res
     let name = cluster.name_any();
     let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
     // Members still show certificates of the operator's authority, or accept them.
-    let are_clients_moving = conditions.any(|condition| condition.reason == names::REASON_CLIENTS_MOVE);
+    let are_clients_moving = conditions.any(|condition| condition.reason == althing_plan::Reason::ClientsMove);
     // The operator signs such a certificate in every mode.
     let has_own_ca = |layout: &ShardLayout| {
         let is_upgraded = layout

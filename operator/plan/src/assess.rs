@@ -364,7 +364,7 @@ pub(crate) fn state(kind: ConditionKind, status: ConditionStatus, reason: Reason
     from_plan(kind, status, reason.word(), message)
 }
 
-/// A condition with the word of a step or a wait.
+/// A condition with the word of a step.
 fn from_plan(kind: ConditionKind, status: ConditionStatus, reason: &str, message: String) -> ConditionState {
     ConditionState {
         kind,
@@ -402,14 +402,14 @@ fn ready(desired: &Desired, observed: &Observed, plan: &Plan, members: &[MemberR
         return state(kind, False, Reason::QuorumLost, lost.clone());
     }
     if let Some(wait) = plan.blocked.first() {
-        return from_plan(kind, False, wait.reason, wait.message.clone());
+        return state(kind, False, wait.reason, wait.message.clone());
     }
     if let Some(planned) = plan.steps.first() {
         let what = planned.step.describe(desired, observed);
         return from_plan(kind, False, planned.step.word(), format!("{what}: {}", planned.reason));
     }
     if let Some(wait) = plan.waits.iter().find(|wait| wait.reason != Reason::Paused) {
-        return from_plan(kind, False, wait.reason, wait.message.clone());
+        return state(kind, False, wait.reason, wait.message.clone());
     }
     if let Some(lost) = lost {
         return state(kind, False, Reason::QuorumLost, lost);
@@ -504,9 +504,9 @@ fn progressing(desired: &Desired, observed: &Observed, plan: &Plan) -> Condition
         from_plan(kind, True, planned.step.word(), format!("{what}: {}", planned.reason))
     } else if let Some(wait) = plan.waits.first() {
         let status = if wait.reason == Reason::Paused { False } else { True };
-        from_plan(kind, status, wait.reason, wait.message.clone())
+        state(kind, status, wait.reason, wait.message.clone())
     } else if let Some(wait) = plan.blocked.first() {
-        from_plan(kind, False, wait.reason, wait.message.clone())
+        state(kind, False, wait.reason, wait.message.clone())
     } else {
         state(kind, False, Reason::AsDeclared, "nothing is left to do".to_owned())
     }
@@ -519,29 +519,27 @@ fn degraded(desired: &Desired, observed: &Observed, plan: &Plan, members: &[Memb
     if let Some(wait) = plan
         .blocked
         .iter()
-        .find(|wait| Reason::includes(&[Reason::DataCorrupt, Reason::ShardSuspended], wait.reason))
+        .find(|wait| [Reason::DataCorrupt, Reason::ShardSuspended].contains(&wait.reason))
     {
-        return from_plan(kind, True, wait.reason, wait.message.clone());
+        return state(kind, True, wait.reason, wait.message.clone());
     }
     let lost = quorum_lost(observed);
     if let (Some(lost), Some(_)) = (&lost, &observed.consensus) {
         return state(kind, True, Reason::QuorumLost, lost.clone());
     }
     if let Some(wait) = plan.blocked.first() {
-        return from_plan(kind, True, wait.reason, wait.message.clone());
+        return state(kind, True, wait.reason, wait.message.clone());
     }
     let stuck = plan.waits.iter().find(|wait| {
-        Reason::includes(
-            &[
-                Reason::NodeLost,
-                Reason::MemberPending,
-                Reason::MemberFailing,
-                Reason::MemberUnreachable,
-                Reason::QuorumLost,
-                Reason::VolumesDeleted,
-            ],
-            wait.reason,
-        )
+        [
+            Reason::NodeLost,
+            Reason::MemberPending,
+            Reason::MemberFailing,
+            Reason::MemberUnreachable,
+            Reason::QuorumLost,
+            Reason::VolumesDeleted,
+        ]
+        .contains(&wait.reason)
     });
     if let Some(Wait {
         reason,
@@ -549,7 +547,7 @@ fn degraded(desired: &Desired, observed: &Observed, plan: &Plan, members: &[Memb
         subject: _,
     }) = stuck
     {
-        return from_plan(kind, True, reason, message.clone());
+        return state(kind, True, *reason, message.clone());
     }
     if let Some(lost) = lost {
         return state(kind, True, Reason::QuorumLost, lost);
@@ -655,12 +653,13 @@ fn quorum_healthy(desired: &Desired, observed: &Observed, plan: &Plan) -> Condit
             "the cluster does not exist yet".to_owned(),
         ),
         None => {
-            let cause =
-                plan.blocked.iter().chain(&plan.waits).find(|wait| {
-                    Reason::includes(&[Reason::DataLost, Reason::QuorumLost, Reason::NoLeader], wait.reason)
-                });
+            let cause = plan
+                .blocked
+                .iter()
+                .chain(&plan.waits)
+                .find(|wait| [Reason::DataLost, Reason::QuorumLost, Reason::NoLeader].contains(&wait.reason));
             match cause {
-                Some(wait) => from_plan(kind, False, wait.reason, wait.message.clone()),
+                Some(wait) => state(kind, False, wait.reason, wait.message.clone()),
                 None => state(kind, False, Reason::NoLeader, "no member leads".to_owned()),
             }
         }

@@ -65,7 +65,7 @@ impl ConditionHistory<'_> {
         // A learner may need hours for its copy.
         let is_growing = degraded.reason == Reason::MembersMissing
             && !self.was_degraded()
-            && !plan.waits.iter().any(|wait| Reason::includes(&silent, wait.reason));
+            && !plan.waits.iter().any(|wait| silent.contains(&wait.reason));
         if is_planned && (degraded.status == False || is_growing) {
             degraded.status = False;
             degraded.reason = Reason::PlannedChange.to_string();

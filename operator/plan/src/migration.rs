@@ -92,7 +92,7 @@ pub struct MigrationPlan {
 #[must_use]
 pub fn state(reason: Reason, message: impl Into<String>, stuck: bool) -> Obstacle {
     Obstacle {
-        reason: reason.word(),
+        reason,
         message: message.into(),
         stuck,
     }
@@ -126,7 +126,7 @@ impl MigrationPlan {
             } else {
                 ConditionStatus::False
             },
-            reason: (*reason).to_owned(),
+            reason: reason.to_string(),
             message: message.clone(),
         }))
     }
@@ -454,7 +454,7 @@ mod tests {
                 ..MigrationObserved::default()
             };
             let plan = observed.completed();
-            assert_eq!(plan.state.reason, reason.word(), "{observed:?}");
+            assert_eq!(plan.state.reason, reason, "{observed:?}");
             let is_ready = plan.conditions()[0].status == ConditionStatus::True;
             assert_eq!(is_ready, reason != Reason::LaterWrites, "{observed:?}");
         }
@@ -493,7 +493,7 @@ mod tests {
                 last_failure: Some("the keyspace has had keys".to_owned()),
                 ..MigrationObserved::default()
             };
-            assert_eq!(observed.plan().state.reason, reason.word());
+            assert_eq!(observed.plan().state.reason, reason);
         }
     }
 

@@ -13,6 +13,7 @@ use althing_crds::{Retention, ValidatedCluster};
 
 pub use observed::{Observed, UnboundClaim, UnreachableCause};
 
+use crate::Reason;
 use crate::advice::Advice;
 
 /// A member's number in its cluster, as in `<cluster>-<ordinal>`. A new member uses the ordinal again after a volume is
@@ -75,7 +76,7 @@ pub struct Desired {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Held {
     /// One word for programs, such as `VersionRefused`.
-    pub reason: &'static str,
+    pub reason: Reason,
     /// A sentence for people, with the next step.
     pub message: String,
     /// Whether the operator follows it later without another edit.
@@ -403,7 +404,7 @@ pub struct Wait {
     /// The name of the member that the plan waits for, or the cluster's.
     pub subject: String,
     /// One word for programs, such as `VolumeTerminating`, `LearnerBehind` or `WouldLoseQuorum`.
-    pub reason: &'static str,
+    pub reason: Reason,
     /// A sentence for people.
     pub message: String,
 }

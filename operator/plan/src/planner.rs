@@ -320,7 +320,7 @@ impl<'a> Draft<'a> {
             &mut self.plan.waits,
             Wait {
                 subject: subject.to_owned(),
-                reason: reason.word(),
+                reason,
                 message,
             },
         );
@@ -331,7 +331,7 @@ impl<'a> Draft<'a> {
             &mut self.plan.blocked,
             Wait {
                 subject: subject.to_owned(),
-                reason: reason.word(),
+                reason,
                 message,
             },
         );

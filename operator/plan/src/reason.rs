@@ -52,22 +52,16 @@ reasons! {
 }
 
 impl Reason {
-    /// Whether a word from a status or a plan is one of these reasons.
+    /// Whether a word from a status is one of these reasons.
     #[must_use]
     pub fn includes(reasons: &[Self], word: &str) -> bool {
-        reasons.iter().any(|reason| word == *reason)
+        reasons.iter().any(|reason| word == reason.word())
     }
 }
 
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.word())
-    }
-}
-
-impl PartialEq<Reason> for &str {
-    fn eq(&self, reason: &Reason) -> bool {
-        *self == reason.word()
     }
 }
 

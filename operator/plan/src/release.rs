@@ -113,7 +113,7 @@ pub fn held(declared: &str, served: &str, members: &[Program]) -> Option<Held> {
     let own_numbers = !running.is_empty() && !running.contains_key(&from);
     let refused = |message: String| {
         Some(Held {
-            reason: Reason::VersionRefused.word(),
+            reason: Reason::VersionRefused,
             message,
             passes: false,
         })
@@ -139,7 +139,7 @@ pub fn held(declared: &str, served: &str, members: &[Program]) -> Option<Held> {
         });
     }
     let pending = |still: &Minor| Held {
-        reason: Reason::VersionPending.word(),
+        reason: Reason::VersionPending,
         message: format!(
             "release {to} is declared, and a member still runs {still}; {to} follows when every member runs {from}"
         ),

@@ -2,7 +2,7 @@
 
 use althing_admin::conditions::{MemberCondition, MemberConditionKind};
 use althing_plan::model::{Ordinal, Step};
-use althing_plan::{ConditionKind, ConditionStatus, assess, plan};
+use althing_plan::{ConditionKind, ConditionStatus, Reason, assess, plan};
 use expect_test::expect;
 
 use crate::world::{World, lines, told};
@@ -301,7 +301,7 @@ fn a_cluster_that_lost_every_volume_is_never_bootstrapped_again() {
     let observed = world.observe();
     let last = plan(&world.desired, &observed);
     assert!(last.steps.is_empty(), "{last:?}");
-    assert_eq!(last.blocked[0].reason, "DataLost");
+    assert_eq!(last.blocked[0].reason, Reason::DataLost);
     let quorum = assess(&world.desired, &observed, &last)
         .conditions
         .into_iter()
@@ -379,7 +379,7 @@ fn retained_volumes_block_a_member_that_would_join_with_them() {
     let blocked = plan(&world.desired, &observed).blocked;
     assert_eq!(
         blocked.iter().map(|wait| wait.reason).collect::<Vec<_>>(),
-        ["RetainedVolume", "RetainedVolume"]
+        [Reason::RetainedVolume; 2]
     );
 }
 
@@ -481,7 +481,7 @@ fn a_restart_waits_for_a_shard_that_cannot_spare_the_member() {
     let behind = althing_plan::model::Observed { groups, ..observed };
     let held = plan(&world.desired, &behind);
     assert!(held.steps.is_empty(), "{held:?}");
-    assert_eq!(held.waits[0].reason, "ShardAtRisk");
+    assert_eq!(held.waits[0].reason, Reason::ShardAtRisk);
     assert!(
         held.waits[0]
             .message

@@ -11,7 +11,7 @@ use althing_plan::layout::ownership::LayoutClaim;
 use althing_plan::layout::{
     ClusterSeen, LayoutObserved, LayoutPlan, LayoutStep, Obstacle, Seen, assess, availability, plan, request, unheard,
 };
-use althing_plan::{ConditionStatus, status};
+use althing_plan::{ConditionStatus, Reason, status};
 use expect_test::{Expect, expect};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -555,7 +555,7 @@ fn conditions_tell_how_far_it_is() {
         "#]],
     );
     let refused = Obstacle {
-        reason: "Refused",
+        reason: Reason::Refused,
         message: "shards must be at most 2".into(),
         stuck: true,
     };

@@ -2,7 +2,7 @@
 
 use althing_admin::conditions::{MemberCondition, MemberConditionKind};
 use althing_plan::model::{Group, Ordinal, Volume};
-use althing_plan::{ConditionKind, ConditionStatus, assess, plan, spare_for_drains};
+use althing_plan::{ConditionKind, ConditionStatus, Reason, assess, plan, spare_for_drains};
 use expect_test::expect;
 
 use crate::world::{MISSING_IMAGE, World, told};
@@ -83,7 +83,7 @@ fn without_a_quorum_in_a_shard_no_data_are_thrown_away() {
     slot.volume = Volume::Terminating;
     let planned = plan(&world.desired, &observed);
     assert!(planned.steps.is_empty(), "{planned:?}");
-    assert!(planned.waits.iter().any(|wait| wait.reason == "ShardAtRisk"));
+    assert!(planned.waits.iter().any(|wait| wait.reason == Reason::ShardAtRisk));
     let judged = assess(&world.desired, &observed, &planned);
     let ready = &judged.conditions[0];
     assert_eq!(ready.reason, "QuorumLost");
@@ -301,7 +301,7 @@ fn connections_that_would_not_fit_the_other_members_are_told() {
     let told = judged
         .conditions
         .iter()
-        .filter(|one| one.reason == "ConnectionsOvercommitted");
+        .filter(|one| one.reason == Reason::ConnectionsOvercommitted);
     assert_eq!(
         Vec::from_iter(told.map(|one| (one.kind, one.status))),
         [(ConditionKind::EnoughSpace, ConditionStatus::False)]
@@ -454,7 +454,7 @@ fn without_a_quorum_the_voters_are_counted_and_copies_without_a_vote_are_named()
     let waits = plan(&world.desired, &observed).waits;
     let lost = waits
         .iter()
-        .find(|wait| wait.reason == "QuorumLost")
+        .find(|wait| wait.reason == Reason::QuorumLost)
         .expect("it is told");
     assert_eq!(
         lost.message,

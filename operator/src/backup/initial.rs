@@ -34,7 +34,7 @@ const NOT_RESTORED: &str = "the cluster's restore has not filled this keyspace. 
 
 fn restoring(message: String) -> Obstacle {
     Obstacle {
-        reason: Reason::Restoring.word(),
+        reason: Reason::Restoring,
         message,
         stuck: false,
     }
@@ -42,7 +42,7 @@ fn restoring(message: String) -> Obstacle {
 
 fn failed(message: String) -> Obstacle {
     Obstacle {
-        reason: Reason::RestoreFailed.word(),
+        reason: Reason::RestoreFailed,
         message,
         stuck: true,
     }
@@ -157,7 +157,7 @@ async fn await_end(context: &Context, cluster: &RaftCluster) -> Option<Held> {
         }
     }
     Some(Held {
-        reason: Reason::Restoring.word(),
+        reason: Reason::Restoring,
         message: format!("the keys are loaded, and RaftRestore {name} is about to end"),
         passes: true,
     })

@@ -16,6 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use althing_admin::ProblemReason;
+use althing_admin::client::AdminError;
+use althing_admin::tenants::KeyspaceQuery;
 use althing_crds::{BackupRunStatus, KeyspaceReplacement, RaftBackup, RaftRestore, RestorableWindow, names};
 use althing_plan::Reason;
 use althing_plan::backup::run::{self, COMPLETE, FAILED, Finalizer, JobSeen, RunState, RunStep, Wanted, Work};
@@ -27,6 +29,7 @@ use kube::api::{DeleteParams, PostParams};
 use kube::core::{DeserializeGuard, NamespaceResourceScope};
 use kube::runtime::controller::Action;
 use kube::{Api, Resource, ResourceExt};
+use reqwest::Method;
 use serde::de::DeserializeOwned;
 
 use self::job::Details;
@@ -34,7 +37,6 @@ use self::observe::ObservedRun;
 pub(crate) use self::observe::job_state;
 pub(crate) use self::orders::RecordedOrders;
 pub(crate) use self::tenant_backups::TenantBackups;
-use crate::admin::AdminError;
 use crate::apply::{exactly, namespace_of};
 use crate::apply_status::{Unseen, apply_status};
 use crate::context::{Context, FIELD_MANAGER};
@@ -335,7 +337,7 @@ async fn bind<K: Run>(context: &Context, raw: K, world: &ObservedRun) -> Result<
 fn next_look(state: &RunState, starts: bool) -> Duration {
     match state {
         RunState::Waiting { reason, .. } if *reason == Reason::NotBootstrapped => SOON,
-        RunState::Waiting { reason, .. } if Reason::includes(&LASTING, reason) => LATER,
+        RunState::Waiting { reason, .. } if LASTING.contains(reason) => LATER,
         RunState::Waiting { .. } => WHILE_WAITING,
         RunState::Troubled { .. } | RunState::Following { .. } => WHILE_UNWATCHED,
         // The watch reports changes of the Job's status, and a program that ends at once makes none. When such a Job has
@@ -362,7 +364,7 @@ async fn take<K: Run>(
         RunStep::Start => match start(context, raw, wanted, world).await? {
             Some(message) => {
                 return Ok(Some(RunState::Waiting {
-                    reason: Reason::JobRefused.word(),
+                    reason: Reason::JobRefused,
                     message,
                     stuck: true,
                 }));
@@ -370,10 +372,23 @@ async fn take<K: Run>(
             None => Ok(()),
         },
         RunStep::Close(request) if wanted.work == Work::RestoreTest => {
-            world.admin.put_temporary(leader()?, &wanted.keyspace, request).await
+            let query = KeyspaceQuery {
+                temporary: true,
+                ..KeyspaceQuery::default()
+            };
+            let (admin, path) = (world.admin.at(leader()?), query.path(&wanted.keyspace));
+            admin
+                .exchange(Method::PUT, &path, |put| put.json(request))
+                .await
+                .map(drop)
         }
-        RunStep::Close(request) => world.admin.put_keyspace(leader()?, &wanted.keyspace, request).await,
-        RunStep::Drop => world.admin.drop_keyspace(leader()?, &wanted.keyspace).await,
+        RunStep::Close(request) => world
+            .admin
+            .at(leader()?)
+            .put_keyspace(&wanted.keyspace, request)
+            .await
+            .map(drop),
+        RunStep::Drop => world.admin.at(leader()?).drop_keyspace(&wanted.keyspace).await,
         RunStep::Stop => {
             stop(context, raw).await?;
             Ok(())
@@ -403,7 +418,7 @@ async fn take<K: Run>(
             // A test ends only without its keyspace and finalizer.
             Ok(Some(if wanted.work == Work::RestoreTest {
                 RunState::Waiting {
-                    reason: Reason::Refused.word(),
+                    reason: Reason::Refused,
                     message,
                     stuck: true,
                 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use althing_admin::client::AdminConnector;
 use althing_admin::tenants::TenantList;
 use althing_crds::{RaftCluster, RaftRestore};
 use althing_plan::backup::run::{COMPLETE, JobSeen, Report, RunObserved, Wanted, Work};
@@ -18,7 +19,6 @@ use serde::Deserialize;
 
 use super::Run;
 use super::job::{CONTAINER, STATUS_PORT};
-use crate::admin::AdminClient;
 use crate::apply::namespace_of;
 use crate::certificates::now;
 use crate::context::Context;
@@ -42,7 +42,7 @@ pub(super) struct ObservedRun {
     /// Admin URL of the member that leads the meta group. Only restores ask for it.
     pub(super) leader: Option<String>,
     /// Calls the members.
-    pub(super) admin: AdminClient,
+    pub(super) admin: AdminConnector,
     /// Whether another installation of the operator owns the cluster.
     pub(super) anothers: bool,
     /// What the program has reported.
@@ -147,10 +147,10 @@ pub(super) async fn observe<K: Run>(context: &Context, raw: &K, wanted: &Wanted)
 }
 
 /// The free bytes of the fullest volume, among the members that answer.
-async fn least_free(admin: &AdminClient, objects: &Objects) -> Option<u64> {
+async fn least_free(admin: &AdminConnector, objects: &Objects) -> Option<u64> {
     let urls: Vec<String> = objects.pods.values().filter_map(admin_url).collect();
     let asked = urls.into_iter().map(|url| async move {
-        let status = admin.status(&url).await.ok()?;
+        let status = admin.at(&url).status().await.ok()?;
         Some(status.storage.free_bytes)
     });
     join_all(asked).await.into_iter().flatten().min()
@@ -193,17 +193,17 @@ fn predates_restore<K: Run>(restores: &[RaftRestore], raw: &K, cluster: &RaftClu
 }
 
 /// Asks a follower how far it is. A NetworkPolicy may prevent that, and it saves all the same.
-async fn progress(admin: &AdminClient, pods: &[Pod]) -> Option<Written> {
+async fn progress(admin: &AdminConnector, pods: &[Pod]) -> Option<Written> {
     let mut statuses = pods.iter().filter_map(|pod| pod.status.as_ref());
     let running = statuses.find(|status| status.phase.as_deref() == Some("Running"))?;
     let address = SocketAddr::new(running.pod_ip.as_ref()?.parse().ok()?, STATUS_PORT);
-    admin.get(&format!("http://{address}"), "/").await.ok()
+    admin.at(&format!("http://{address}")).get("/").await.ok()
 }
 
 /// The object's Job, and its report.
 pub(super) async fn job<K: Run>(
     context: &Context,
-    admin: &AdminClient,
+    admin: &AdminConnector,
     namespace: &str,
     raw: &K,
 ) -> Result<(JobSeen, Written), Error> {
@@ -229,7 +229,7 @@ pub(super) async fn job<K: Run>(
 pub(crate) async fn job_state(
     context: &Context,
     job: &Job,
-    follower: Option<&AdminClient>,
+    follower: Option<&AdminConnector>,
     last_trouble: Option<String>,
 ) -> Result<(JobSeen, Written), Error> {
     let (namespace, name) = (&namespace_of(job), job.name_any());

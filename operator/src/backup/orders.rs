@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use althing_admin::client::AdminConnector;
 use althing_admin::tenants::{Order, OrderState};
 use althing_crds::{KeyspaceReplacement, RaftCluster};
 use althing_plan::backup::rollback::Rollback;
@@ -13,7 +14,6 @@ use serde_json::json;
 
 use super::Run;
 use super::observe::ObservedRun;
-use crate::admin::AdminClient;
 use crate::apply::namespace_of;
 use crate::context::Context;
 use crate::error::Error;
@@ -62,7 +62,7 @@ impl RecordedOrders {
 }
 
 async fn record<K: Run>(
-    admin: &AdminClient,
+    admin: &AdminConnector,
     leader: &str,
     raw: &K,
     id: &str,
@@ -74,10 +74,14 @@ async fn record<K: Run>(
         holder: raw.uid().unwrap_or_default(),
         state,
     };
-    admin.record_order(leader, &order).await.map_err(|source| Error::Node {
-        doing: format!("record order {id} for keyspace {}", order.keyspace),
-        source,
-    })
+    admin
+        .at(leader)
+        .record_order(&order)
+        .await
+        .map_err(|source| Error::Node {
+            doing: format!("record order {id} for keyspace {}", order.keyspace),
+            source,
+        })
 }
 
 /// Plans a rollback, after it has recorded what the planner asks for.

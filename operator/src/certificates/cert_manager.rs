@@ -98,7 +98,7 @@ pub(super) async fn find(
 
 fn pending(message: String) -> Held {
     Held {
-        reason: Reason::CertificatePending.word(),
+        reason: Reason::CertificatePending,
         message,
         passes: true,
     }
@@ -331,7 +331,7 @@ mod tests {
                 .map_err(|held| held.reason)
         };
         let before = issued(&old);
-        assert_eq!(judged(&before, &before.pair, NOW), Err("CertificatePending"));
+        assert_eq!(judged(&before, &before.pair, NOW), Err(Reason::CertificatePending));
         // It has ended, so clients refuse it anyway. What they show stays good.
         assert_eq!(judged(&before, &before.pair, NOW + DAY * 400), Ok(2));
         assert_eq!(judged(&next, &before.pair, NOW), Ok(1));

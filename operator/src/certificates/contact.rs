@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use althing_admin::client::AdminConnector;
 use althing_crds::{ValidatedCluster, names};
 use althing_plan::certificates::{Holder, Question};
 use althing_plan::model::Ordinal;
@@ -12,13 +13,13 @@ use k8s_openapi::api::core::v1::Pod;
 
 use super::Files;
 use super::inspect::{Bundle, Pair};
-use crate::admin::{AdminClient, Identity};
+use crate::admin::Identity;
 use crate::apply::namespace;
 use crate::error::Error;
 use crate::observe::{admin_url, has_files};
 
 /// Makes a client for the members of a cluster; `None` if certificate and authorities cannot be used.
-pub(super) fn client(cluster: &ValidatedCluster, pair: &Pair, trusted: &Bundle) -> Option<AdminClient> {
+pub(super) fn client(cluster: &ValidatedCluster, pair: &Pair, trusted: &Bundle) -> Option<AdminConnector> {
     let identity = Identity {
         authorities: trusted
             .values()
@@ -28,7 +29,7 @@ pub(super) fn client(cluster: &ValidatedCluster, pair: &Pair, trusted: &Bundle) 
         key: Arc::new(pair.private_key()?),
         host: names::client_host(&cluster.name, namespace(cluster)),
     };
-    let client = AdminClient::with_identity(&identity);
+    let client = crate::admin::connector(Some(&identity));
     client
         .inspect_err(
             |error| tracing::warn!(cluster = cluster.name, %error, "cannot call members with this certificate"),
@@ -65,7 +66,7 @@ impl Files<'_> {
         let asked: Vec<(Ordinal, Option<String>)> = asked.map(|(ordinal, pod)| (*ordinal, admin_url(pod))).collect();
         let asked = asked.into_iter().map(async |(ordinal, url)| {
             let answer = match (&client, &url) {
-                (Some(client), Some(url)) => client.status(url).await.ok(),
+                (Some(client), Some(url)) => client.at(url).status().await.ok(),
                 (Some(_) | None, Some(_) | None) => None,
             };
             let says_yes = answer.is_some_and(|status| status.name == ordinal.member(&self.cluster.name));

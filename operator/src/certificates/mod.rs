@@ -86,7 +86,7 @@ pub(crate) fn as_members_run(
         ("with TLS", Some(policy))
     };
     let held = Held {
-        reason: Reason::TlsHeld.word(),
+        reason: Reason::TlsHeld,
         message: format!(
             "members run {now}, and spec.tls.mode declares otherwise: they could not talk to each other while some have restarted. \
              Stop all members (spec.members: 0). Then start them as declared, or write the mode as it was before you do"
@@ -158,7 +158,7 @@ pub(crate) async fn keep(
 /// Why there are no new certificates: a Secret cannot be read, or belongs to others.
 fn unread(error: &Error) -> Held {
     Held {
-        reason: Reason::SecretUnavailable.word(),
+        reason: Reason::SecretUnavailable,
         message: error.to_string(),
         passes: false,
     }

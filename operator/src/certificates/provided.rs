@@ -45,7 +45,7 @@ pub(super) async fn by_a_person(context: &Context, cluster: &ValidatedCluster, n
 /// What members do not get, and why.
 pub(super) fn refused(message: String) -> Held {
     Held {
-        reason: Reason::CertificateRefused.word(),
+        reason: Reason::CertificateRefused,
         message,
         passes: false,
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use althing_admin::client::AdminConnector;
 use althing_crds::{CertificateSource, names};
 use althing_plan::Reason;
 use althing_plan::certificates::{Health, Holder, Pause, Question, Validity};
@@ -12,7 +13,6 @@ use k8s_openapi::jiff::Timestamp;
 
 use super::inspect::{Pair, lasts};
 use super::{Files, Source, contact, now};
-use crate::admin::AdminClient;
 use crate::health::RARELY;
 
 /// What is awaited mostly happens within this time: kubelets carry files within two minutes, and cert-manager signs within
@@ -25,7 +25,7 @@ const LATER: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug)]
 pub(crate) struct Standing {
     /// Calls the members; `None` before they have certificates.
-    pub(crate) admin: Option<AdminClient>,
+    pub(crate) admin: Option<AdminConnector>,
     /// Changes with the files of members.
     pub(crate) version: String,
     /// The CAs that clients are to trust, in PEM.
@@ -206,7 +206,7 @@ impl Standing {
         let (status, reason, message) = match (health, &self.held, &self.pause) {
             (None, None, _) => (
                 Unknown,
-                Reason::NotSigned.word(),
+                Reason::NotSigned,
                 "members have no certificates yet".to_owned(),
             ),
             (None, Some(held), _) => (Unknown, held.reason, held.message.clone()),
@@ -214,7 +214,7 @@ impl Standing {
                 let more = held.as_ref().map_or(&self.remedy, |held| &held.message);
                 (
                     False,
-                    Reason::Ended.word(),
+                    Reason::Ended,
                     format!("a certificate or its authority has ended on {day}; {more}"),
                 )
             }
@@ -222,7 +222,7 @@ impl Standing {
                 let more = held.as_ref().map_or(&self.remedy, |held| &held.message);
                 (
                     False,
-                    Reason::EndsSoon.word(),
+                    Reason::EndsSoon,
                     format!("a certificate or its authority ends on {day}; {more}"),
                 )
             }
@@ -237,22 +237,22 @@ impl Standing {
             (Some((Health::Good, _)), None, Some(pause)) => (
                 True,
                 if self.are_clients_moving {
-                    names::REASON_CLIENTS_MOVE
+                    Reason::ClientsMove
                 } else {
-                    Reason::AuthorityChanges.word()
+                    Reason::AuthorityChanges
                 },
                 format!("another authority takes over; {pause}"),
             ),
             (Some((Health::Good, day)), None, None) => (
                 True,
-                Reason::Valid.word(),
+                Reason::Valid,
                 format!("all certificates are valid until {day} or longer"),
             ),
         };
         ConditionState {
             kind: ConditionKind::CertificatesValid,
             status,
-            reason: reason.to_owned(),
+            reason: reason.to_string(),
             message,
         }
     }
@@ -283,7 +283,7 @@ mod tests {
             are_clients_moving: false,
         };
         let held = Held {
-            reason: "CertificateRefused",
+            reason: Reason::CertificateRefused,
             message: "there is no such Secret".into(),
             passes: false,
         };
@@ -333,7 +333,7 @@ mod tests {
     #[test]
     fn what_a_person_leaves_for_days_is_read_once_a_minute() {
         let held = Held {
-            reason: "CertificateRefused",
+            reason: Reason::CertificateRefused,
             message: String::new(),
             passes: false,
         };

@@ -94,7 +94,7 @@ impl PlannedCluster {
             .extend(standing.iter().filter_map(|standing| standing.held.clone()));
         if raw.spec.pod_template.spec.is_some() && !context.settings.allow_pod_spec {
             desired.held.push(Held {
-                reason: Reason::PodSpecRefused.word(),
+                reason: Reason::PodSpecRefused,
                 message: "the operator's settings do not allow spec.podTemplate.spec, so members run without it; use the other fields of \
                           spec.podTemplate, or ask the operator's administrator for allowPodSpec"
                     .to_owned(),

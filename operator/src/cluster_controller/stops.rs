@@ -81,7 +81,7 @@ impl PlannedCluster {
                 seconds: ORDER_SECONDS,
                 dismiss_clients: *order == MemberOrder::DismissClients,
             });
-            Some(async move { self.world.admin.withdraw(url, order.as_ref()).await })
+            Some(async move { self.world.admin.at(url).withdraw(order.as_ref()).await })
         });
         for error in join_all(sent).await.into_iter().filter_map(Result::err) {
             tracing::warn!(%error, "a member has not taken its order to leave the Services, or to return");
@@ -167,7 +167,7 @@ impl PlannedCluster {
         };
         plan.waits.push(Wait {
             message: format!("{name} {verb} when {awaited}"),
-            reason: reason.word(),
+            reason,
             subject: name,
         });
     }

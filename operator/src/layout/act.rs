@@ -1,13 +1,13 @@
 //! Executes a layout's steps.
 
 use althing_admin::ProblemReason;
+use althing_admin::client::AdminError;
 use althing_crds::{ShardLayout, ValidatedLayout, names};
 use althing_plan::Reason;
 use althing_plan::layout::tenant::TenantStep;
 use althing_plan::layout::{LayoutPlan, LayoutStep, Obstacle};
 
 use super::snapshot::ClusterSnapshot;
-use crate::admin::AdminError;
 use crate::context::Context;
 use crate::error::Error;
 use crate::events;
@@ -25,14 +25,14 @@ pub(super) async fn run(
 ) -> Result<Option<Obstacle>, Error> {
     if let Some(step) = tenant_step {
         let answer = match step.grace_seconds {
-            Some(grace) => world.admin.delete_tenant(world.leader()?, &step.uid, grace).await,
-            None => world.admin.undelete_tenant(world.leader()?, &step.uid).await,
+            Some(grace) => world.admin.at(world.leader()?).delete_tenant(&step.uid, grace).await,
+            None => world.admin.at(world.leader()?).undelete_tenant(&step.uid).await,
         };
         if let (Some(_), Err(AdminError::Refused { problem, .. })) = (step.grace_seconds, &answer)
             && problem.reason == ProblemReason::Unavailable
         {
             return Ok(Some(Obstacle {
-                reason: Reason::Dropping.word(),
+                reason: Reason::Dropping,
                 message: format!(
                     "{}; this layout stays until the shards of tenant {} have closed, or it is purged: see RaftCluster {}",
                     problem.message, step.uid, layout.cluster
@@ -66,14 +66,16 @@ pub(super) async fn run(
             LayoutStep::Put(request) => {
                 let answer = world
                     .admin
-                    .put_keyspace(world.leader()?, &layout.keyspace, request)
-                    .await;
+                    .at(world.leader()?)
+                    .put_keyspace(&layout.keyspace, request)
+                    .await
+                    .map(drop);
                 if let Some(refused) = answered(layout, answer)? {
                     return Ok(Some(refused));
                 }
             }
             LayoutStep::Drop => {
-                let answer = world.admin.drop_keyspace(world.leader()?, &layout.keyspace).await;
+                let answer = world.admin.at(world.leader()?).drop_keyspace(&layout.keyspace).await;
                 if let Some(refused) = answered(layout, answer)? {
                     return Ok(Some(refused));
                 }
@@ -115,11 +117,11 @@ fn answered(layout: &ValidatedLayout, answer: Result<(), AdminError>) -> Result<
             | ProblemReason::Unavailable
             | ProblemReason::OtherCluster => None,
         },
-        AdminError::Silent { .. } | AdminError::Strange { .. } => None,
+        AdminError::Silent { .. } | AdminError::Status { .. } => None,
     };
     match refused {
         Some((reason, stuck, message)) => Ok(Some(Obstacle {
-            reason: reason.word(),
+            reason,
             message: message.clone(),
             stuck,
         })),

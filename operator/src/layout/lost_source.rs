@@ -84,8 +84,8 @@ async fn thaw(
         PREPARATION_PATH.replace("{name}", &left.keyspace),
         PreparationAction::Abort(load.id),
     );
-    let aborted = target.snapshot.admin.post(target.snapshot.leader()?, &path, &abort);
-    aborted.await.map_err(|source| Error::Node {
+    let leader = target.snapshot.admin.at(target.snapshot.leader()?);
+    leader.post(&path, &abort).await.map_err(|source| Error::Node {
         doing: format!("abort the load of keyspace {}", left.keyspace),
         source,
     })

@@ -248,8 +248,7 @@ async fn run_stages(
                     Reason::NameTaken
                 } else {
                     Reason::StepFailed
-                }
-                .word(),
+                },
                 message: error.to_string(),
                 stuck: is_taken,
             };
@@ -430,9 +429,7 @@ impl<'a> LayoutTurn<'a> {
             }
             trespass = taken_port.or_else(|| self.trespass());
         }
-        let lacks_port = trespass
-            .as_ref()
-            .is_some_and(|one| one.reason == Reason::PortTaken.word());
+        let lacks_port = trespass.as_ref().is_some_and(|one| one.reason == Reason::PortTaken);
         let has_chosen = is_in_charge && (trespass.is_none() || (lacks_port && self.is_established()));
         if has_chosen {
             if !has_service && !lacks_port && self.own_keyspace().is_some() {
@@ -491,7 +488,7 @@ impl<'a> LayoutTurn<'a> {
         };
         if is_in_charge {
             let pending = (!self.has_authorities()).then(|| Obstacle {
-                reason: Reason::CertificatePending.word(),
+                reason: Reason::CertificatePending,
                 message: "the members do not have the keyspace's new client CAs and access yet".to_owned(),
                 stuck: false,
             });
@@ -560,7 +557,7 @@ impl<'a> LayoutTurn<'a> {
         };
         self.observed.client_authorities = authorities;
         Ok(unreadable.map(|message| Obstacle {
-            reason: Reason::ClientCARefused.word(),
+            reason: Reason::ClientCARefused,
             message,
             stuck: true,
         }))

@@ -28,11 +28,7 @@ fn obstacle(reason: Reason, outcome: Result<Result<(), String>, Error>) -> Optio
             error.is_refusal() || matches!(error, Error::NameTaken { .. }),
         ),
     };
-    Some(Obstacle {
-        reason: reason.word(),
-        message,
-        stuck,
-    })
+    Some(Obstacle { reason, message, stuck })
 }
 
 impl LayoutTurn<'_> {
@@ -104,7 +100,7 @@ impl LayoutTurn<'_> {
         let service = match self.keep_service(users.is_none()).await {
             Ok(true) => None,
             Ok(false) => Some(Obstacle {
-                reason: Reason::ServicePending.word(),
+                reason: Reason::ServicePending,
                 message: format!(
                     "Service {} waits for the keyspace's members",
                     names::keyspace_service(&self.layout.name)
@@ -132,7 +128,7 @@ impl LayoutTurn<'_> {
         }
         if self.raw.spec.service.is_none() && self.raw.spec.tls.as_ref().is_some_and(|tls| tls.revoked_at.is_some()) {
             return Some(Obstacle {
-                reason: Reason::UpgradePending.word(),
+                reason: Reason::UpgradePending,
                 message: format!(
                     "without a Service, spec.tls.revokedAt takes effect when all members run 0.2; raise spec.version of RaftCluster {}",
                     self.layout.cluster
@@ -151,7 +147,7 @@ impl LayoutTurn<'_> {
         let name = names::keyspace_secret(&self.layout.name);
         let marks = self.context.secrets.of(&namespace_of(&self.raw), &self.layout.cluster);
         marks.is_none_or(|marks| marks.get(&name) != Some(&self.mark())).then(|| Obstacle {
-            reason: Reason::CertificatePending.word(),
+            reason: Reason::CertificatePending,
             message: format!(
                 "Secret {name} has no certificate for this tenant yet; if that lasts, see the conditions of RaftCluster {}",
                 self.layout.cluster

@@ -29,10 +29,16 @@ impl LayoutTurn<'_> {
         let has_closed = (self.status.admits_cluster_clients, admits) == (Some(true), Some(false));
         if has_closed || self.status.client_cas.iter().any(|before| !present.contains(before)) {
             // Read after the map, so its index includes that.
-            let status = self.snapshot.admin.status(leader).await.map_err(|source| Error::Node {
-                doing: format!("revoke a CA of keyspace {}", self.layout.keyspace),
-                source,
-            })?;
+            let status = self
+                .snapshot
+                .admin
+                .at(leader)
+                .status()
+                .await
+                .map_err(|source| Error::Node {
+                    doing: format!("revoke a CA of keyspace {}", self.layout.keyspace),
+                    source,
+                })?;
             let revocation = Revocation {
                 cluster_id: self.snapshot.tenants.cluster.clone(),
                 map_version: self.snapshot.tenants.version.cast_signed(),
@@ -66,7 +72,8 @@ impl LayoutTurn<'_> {
                 requests.push(async move {
                     snapshot
                         .admin
-                        .revoke(url, &layout.keyspace, version)
+                        .at(url)
+                        .revoke(&layout.keyspace, version)
                         .await
                         .ok()
                         .map(|()| *ordinal)
@@ -83,7 +90,12 @@ impl LayoutTurn<'_> {
         let this = Some((cluster.to_owned(), version));
         let mut is_committed = revocation.applied || record.committed_revocation == this;
         if let Some(leader) = snapshot.listeners.leader.as_ref().filter(|_| !is_committed)
-            && snapshot.admin.revoke(leader, &layout.keyspace, version).await.is_ok()
+            && snapshot
+                .admin
+                .at(leader)
+                .revoke(&layout.keyspace, version)
+                .await
+                .is_ok()
         {
             (is_committed, record.committed_revocation) = (true, this);
         }
@@ -99,7 +111,7 @@ impl LayoutTurn<'_> {
             None => "the keyspace's shard".to_owned(),
         };
         Some(Obstacle {
-            reason: Reason::RevocationPending.word(),
+            reason: Reason::RevocationPending,
             message: format!(
                 "{unsure} has not confirmed the revocation, and may still accept the former certificates: see RaftCluster {}",
                 layout.cluster

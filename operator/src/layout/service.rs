@@ -127,7 +127,7 @@ impl LayoutTurn<'_> {
             .chain(secrets.get(&name));
         if let Some(mark) = marks.find(is_other) {
             return Some(Obstacle {
-                reason: Reason::NameTaken.word(),
+                reason: Reason::NameTaken,
                 message: format!(
                     "the clients of keyspace {} use {name} until their tenant is purged; give this ShardLayout another name",
                     mark.keyspace
@@ -143,7 +143,7 @@ impl LayoutTurn<'_> {
             service.target_port == Some(port) && service.mark.iter().any(|mark| is_other(&mark))
         })?;
         Some(Obstacle {
-            reason: Reason::PortTaken.word(),
+            reason: Reason::PortTaken,
             message: format!("Service {name} still leads to port {port}; if that lasts, write another spec.port"),
             stuck: false,
         })

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use althing_admin::client::{AdminConnector, AdminError};
 use althing_admin::conditions::Conditions;
 use althing_admin::tenants::TenantList;
 use althing_admin::{LayoutMember, LayoutStatus, MemberState};
@@ -14,7 +15,6 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, Resource};
 use tokio::sync::Mutex;
 
-use crate::admin::AdminClient;
 use crate::context::Context;
 use crate::error::Error;
 use crate::installation::is_anothers;
@@ -34,7 +34,7 @@ pub(super) struct ClusterSnapshot {
     pub(super) pods: BTreeMap<Ordinal, Pod>,
     pub(super) listeners: Listeners,
     /// Calls the members.
-    pub(super) admin: AdminClient,
+    pub(super) admin: AdminConnector,
     /// Whether another installation of the operator owns the cluster, and so its layouts.
     pub(super) anothers: bool,
     /// Whether members need a certificate of the operator that it has not read since it started.
@@ -122,12 +122,10 @@ impl ClusterSnapshot {
             None => Listeners::default(),
         };
         let (map, tenants) = read_tenants(&admin, listeners.leader.as_deref(), None).await;
-        let conditions = async {
-            admin
-                .keyspace_conditions(tenants.as_ref().and(listeners.leader.as_deref())?)
-                .await
-        }
-        .await;
+        let conditions = match listeners.leader.as_ref().filter(|_| tenants.is_some()) {
+            Some(url) => logged(admin.at(url).conditions().await),
+            None => None,
+        };
         let (map, (tenants, conditions)) = match tenants.zip(conditions) {
             Some(listed) => (map, listed),
             None => (Seen::NoLeader, Default::default()),
@@ -207,30 +205,23 @@ pub(crate) fn cluster_seen(cluster: &RaftCluster) -> ClusterSeen {
 
 /// Reads the shard map and then the tenants from the leader: both, or neither.
 pub(crate) async fn read_tenants(
-    admin: &AdminClient,
+    admin: &AdminConnector,
     leader: Option<&str>,
     orders_of: Option<&str>,
 ) -> (Seen, Option<TenantList>) {
-    let seen = shard_map(admin, leader).await;
-    let (Seen::Layout(_), Some(url)) = (&seen, leader) else {
-        return (seen, None);
+    let read = async {
+        let leader = admin.at(leader?);
+        Some((
+            logged(leader.layout().await)?,
+            logged(leader.tenants_with_orders_of(orders_of).await)?,
+        ))
     };
-    match admin.tenants(url, orders_of).await {
-        Some(tenants) => (seen, Some(tenants)),
-        None => (Seen::NoLeader, None),
-    }
+    read.await.map_or((Seen::NoLeader, None), |(map, tenants)| {
+        (Seen::Layout(map), Some(tenants))
+    })
 }
 
-/// Reads the shard map from the leader.
-async fn shard_map(admin: &AdminClient, leader: Option<&str>) -> Seen {
-    let Some(url) = leader else {
-        return Seen::NoLeader;
-    };
-    match admin.layout(url).await {
-        Ok(layout) => Seen::Layout(layout),
-        Err(error) => {
-            tracing::info!(%error, "cannot read the shard map from the leader");
-            Seen::NoLeader
-        }
-    }
+fn logged<T>(read: Result<T, AdminError>) -> Option<T> {
+    read.inspect_err(|error| tracing::info!(%error, "cannot read from the leader"))
+        .ok()
 }

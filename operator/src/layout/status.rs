@@ -154,7 +154,7 @@ impl LayoutTurn<'_> {
             return None;
         };
         Some(Obstacle {
-            reason: reason.word(),
+            reason,
             message,
             stuck: false,
         })

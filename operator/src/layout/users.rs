@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use althing_admin::client::AdminConnector;
 use althing_crds::{KeyAccess, KeyspaceAuth, PrefixPermission};
 use data_encoding::BASE64;
 use k8s_openapi::api::core::v1::Secret;
@@ -10,7 +11,6 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::admin::AdminClient;
 use crate::context::Context;
 use crate::error::Error;
 
@@ -185,7 +185,7 @@ fn changes(
 
 /// The users of a keyspace, at one member.
 pub(super) struct KeyspaceUsers<'a> {
-    pub(super) admin: &'a AdminClient,
+    pub(super) admin: &'a AdminConnector,
     /// The member's admin URL.
     pub(super) member: &'a str,
     pub(super) keyspace: &'a str,
@@ -193,10 +193,14 @@ pub(super) struct KeyspaceUsers<'a> {
 
 impl KeyspaceUsers<'_> {
     async fn call<T: DeserializeOwned>(&self, path: &str, body: &Value) -> Result<T, Error> {
-        let response = self
-            .admin
-            .as_root(self.member, self.keyspace, &format!("/v3/auth/{path}"), body)
-            .await;
+        let response = crate::admin::as_root(
+            self.admin,
+            self.member,
+            self.keyspace,
+            &format!("/v3/auth/{path}"),
+            body,
+        )
+        .await;
         response.map_err(|source| Error::Node {
             doing: format!("keep the users of keyspace {}", self.keyspace),
             source,

@@ -65,7 +65,7 @@ impl LayoutTurn<'_> {
     /// Keeps the layout in charge of its tenant if it asks for an older layout's port. Returns that refusal.
     pub(super) fn disregard_taken_port(&mut self) -> Option<Obstacle> {
         let refusal = taken(&self.layout.name, &self.observed.claims)?;
-        if refusal.reason != Reason::PortTaken.word() || self.layout.deleting || !self.is_established() {
+        if refusal.reason != Reason::PortTaken || self.layout.deleting || !self.is_established() {
             return None;
         }
         self.observed

@@ -9,6 +9,7 @@ mod pods;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use althing_admin::client::AdminConnector;
 use althing_admin::tenants::TenantList;
 use althing_admin::withdrawal::WithdrawalPhase;
 use althing_crds::{KeyspaceSummary, RaftCluster, ValidatedCluster, names};
@@ -22,7 +23,6 @@ pub(crate) use endpoints::{LABEL_SERVICE_NAME, is_ready, ready_pods};
 pub(crate) use nodes::{Listeners, MemberAnswers, ask, meta_index};
 pub(crate) use objects::{Objects, Taken, read};
 
-use crate::admin::AdminClient;
 use crate::build::declared_storage;
 
 pub(crate) use lost_nodes::{SELECTED_NODE, find_lost_nodes};
@@ -59,7 +59,7 @@ pub(crate) struct ObservedCluster {
     /// Admin URLs of running members.
     pub(crate) admin_urls: BTreeMap<Ordinal, String>,
     /// Calls them.
-    pub(crate) admin: AdminClient,
+    pub(crate) admin: AdminConnector,
 }
 
 impl ObservedCluster {
@@ -79,11 +79,11 @@ impl ObservedCluster {
 }
 
 /// The admin URL of a cluster's leader; `None` if there is no leader.
-pub(crate) async fn leader_url(admin: &AdminClient, cluster: &RaftCluster, objects: &Objects) -> Option<String> {
+pub(crate) async fn leader_url(admin: &AdminConnector, cluster: &RaftCluster, objects: &Objects) -> Option<String> {
     listeners(admin, cluster, objects).await.leader
 }
 
-pub(crate) async fn listeners(admin: &AdminClient, cluster: &RaftCluster, objects: &Objects) -> Listeners {
+pub(crate) async fn listeners(admin: &AdminConnector, cluster: &RaftCluster, objects: &Objects) -> Listeners {
     nodes::listeners(admin, cluster, objects).await
 }
 
@@ -106,7 +106,7 @@ pub(crate) fn admin_url(pod: &Pod) -> Option<String> {
 
 /// Puts together what the objects are and what the members have answered.
 pub(crate) fn observe(
-    admin: AdminClient,
+    admin: AdminConnector,
     raw: &RaftCluster,
     cluster: &ValidatedCluster,
     objects: Objects,

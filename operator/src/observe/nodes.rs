@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use althing_admin::NodeStatus;
+use althing_admin::client::AdminConnector;
 use althing_admin::conditions::MemberCondition;
 use althing_admin::tenants::TenantList;
 use althing_admin::withdrawal::WithdrawalPhase;
@@ -16,7 +17,6 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 
 use super::{Objects, is_ready};
-use crate::admin::AdminClient;
 
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct MemberAnswers {
@@ -96,13 +96,13 @@ pub(super) fn admin_url(address: &str, has_tls: bool) -> String {
 
 /// The status of every member that answers in time.
 async fn statuses(
-    admin: &AdminClient,
+    admin: &AdminConnector,
     cluster: &str,
     urls: &BTreeMap<Ordinal, String>,
 ) -> BTreeMap<Ordinal, NodeStatus> {
     let asked = join_all(
         urls.iter()
-            .map(|(ordinal, url)| async move { (*ordinal, admin.status(url).await) }),
+            .map(|(ordinal, url)| async move { (*ordinal, admin.at(url).status().await) }),
     )
     .await;
     let mut statuses: BTreeMap<Ordinal, NodeStatus> = BTreeMap::new();
@@ -123,14 +123,14 @@ async fn statuses(
 
 /// The conditions of the members that have any. A status tells only the first.
 async fn member_conditions(
-    admin: &AdminClient,
+    admin: &AdminConnector,
     statuses: &BTreeMap<Ordinal, NodeStatus>,
     urls: &BTreeMap<Ordinal, String>,
 ) -> BTreeMap<Ordinal, Vec<MemberCondition>> {
     let mut asked = Vec::new();
     for (ordinal, status) in statuses {
         if let Some(url) = urls.get(ordinal).filter(|_| !status.not_ready_reason.is_empty()) {
-            asked.push(async move { Some((*ordinal, admin.conditions(url).await?.member)) });
+            asked.push(async move { Some((*ordinal, admin.at(url).conditions().await.ok()?.member)) });
         }
     }
     join_all(asked).await.into_iter().flatten().collect()
@@ -186,7 +186,7 @@ pub(crate) fn meta_index(status: &NodeStatus) -> u64 {
         .map_or(0, |meta| meta.applied_index)
 }
 
-pub(super) async fn listeners(admin: &AdminClient, cluster: &RaftCluster, objects: &Objects) -> Listeners {
+pub(super) async fn listeners(admin: &AdminConnector, cluster: &RaftCluster, objects: &Objects) -> Listeners {
     let pods = &objects.pods;
     let urls = &super::admin_urls(pods, cluster.uid().as_deref());
     let statuses = statuses(admin, &cluster.name_any(), urls).await;
@@ -223,7 +223,7 @@ pub(super) async fn listeners(admin: &AdminClient, cluster: &RaftCluster, object
 }
 
 /// Asks all members for their status, and the leader for the configuration and the shard map.
-pub(crate) async fn ask(admin: &AdminClient, cluster: &RaftCluster, pods: &BTreeMap<Ordinal, Pod>) -> MemberAnswers {
+pub(crate) async fn ask(admin: &AdminConnector, cluster: &RaftCluster, pods: &BTreeMap<Ordinal, Pod>) -> MemberAnswers {
     let urls = &super::admin_urls(pods, cluster.uid().as_deref());
     let statuses = statuses(admin, &cluster.name_any(), urls).await;
     let unanswered = unanswered(&cluster.name_any(), pods, urls, &statuses);
@@ -238,7 +238,7 @@ pub(crate) async fn ask(admin: &AdminClient, cluster: &RaftCluster, pods: &BTree
     let leader = leader(&statuses);
     let consensus = match leader {
         Some((ordinal, leader)) => match url_of(ordinal) {
-            Some(url) => match admin.members(url).await {
+            Some(url) => match admin.at(url).members().await {
                 Ok(members) => view::consensus(leader, &members),
                 Err(error) => {
                     tracing::warn!(%error, "cannot read the member list from the leader");
@@ -250,7 +250,7 @@ pub(crate) async fn ask(admin: &AdminClient, cluster: &RaftCluster, pods: &BTree
         None => None,
     };
     let layout = match (&consensus, leader.and_then(|(ordinal, _)| url_of(ordinal))) {
-        (Some(consensus), Some(url)) if consensus.group == view::META => match admin.layout(url).await {
+        (Some(consensus), Some(url)) if consensus.group == view::META => match admin.at(url).layout().await {
             Ok(layout) => Some(layout),
             // Going on is safe: a member that holds replicas refuses its removal.
             Err(error) => {
@@ -262,7 +262,9 @@ pub(crate) async fn ask(admin: &AdminClient, cluster: &RaftCluster, pods: &BTree
     };
     let (listed, mut tenants) = match (&layout, leader.and_then(|(ordinal, _)| url_of(ordinal))) {
         (Some(_), Some(url)) => {
-            futures::join!(admin.keyspace_conditions(url), admin.tenants(url, None))
+            let leader = admin.at(url);
+            let (listed, tenants) = futures::join!(leader.conditions(), leader.tenants_with_orders_of(None));
+            (listed.ok(), tenants.ok())
         }
         (Some(_) | None, Some(_) | None) => (None, None),
     };

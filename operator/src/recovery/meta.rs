@@ -1,5 +1,6 @@
 //! A `RaftRecovery` that keeps all survivors. Its decision names no single one, and a decision about shards follows it.
 
+use althing_admin::client::AdminConnector;
 use althing_admin::recovery::{META_PATH, MetaRecoveryRequest};
 use althing_crds::{RaftCluster, RaftRecovery, RaftRecoveryStatus, RecoveryDecision, RecoveryPhase};
 use althing_plan::meta_recovery::{MetaOffer, MetaStep, best_informed, next};
@@ -7,7 +8,6 @@ use althing_plan::shard_recovery::ShardDamage;
 use futures::future::join_all;
 
 use super::{ASK_CONSENT, Survivor, find, not_needed, shards, statuses, told};
-use crate::admin::AdminClient;
 use crate::context::Context;
 use crate::error::Error;
 use crate::observe::recorded_id;
@@ -41,7 +41,7 @@ pub(super) async fn go_on(
     context: &Context,
     status: &RaftRecoveryStatus,
     cluster: &RaftCluster,
-    admin: &AdminClient,
+    admin: &AdminConnector,
     answering: &[Survivor],
     decision: &RecoveryDecision,
 ) -> Result<RaftRecoveryStatus, Error> {
@@ -112,7 +112,7 @@ pub(super) async fn go_on(
     }
 }
 
-async fn ask(admin: &AdminClient, member: &Survivor, request: &MetaRecoveryRequest) -> Result<(), String> {
-    let posted = admin.post(&member.url, META_PATH, request).await;
+async fn ask(admin: &AdminConnector, member: &Survivor, request: &MetaRecoveryRequest) -> Result<(), String> {
+    let posted = admin.at(&member.url).post(META_PATH, request).await;
     posted.map_err(|error| format!("{} does not agree yet: {error}", member.status.name))
 }

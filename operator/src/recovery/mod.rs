@@ -10,6 +10,7 @@ mod shards;
 use std::sync::Arc;
 use std::time::Duration;
 
+use althing_admin::client::AdminConnector;
 use althing_admin::recovery::{self, RecoveryRequest};
 use althing_admin::{LayoutStatus, MemberList, NodeStatus};
 use althing_crds::{RaftCluster, RaftRecovery, RaftRecoveryStatus, RecoveryDecision, RecoveryPhase};
@@ -23,7 +24,6 @@ use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 use kube::{Api, ResourceExt};
 
-use crate::admin::AdminClient;
 use crate::apply::namespace_of;
 use crate::apply_status::Unseen;
 use crate::context::Context;
@@ -50,15 +50,15 @@ struct Survivor {
 }
 
 impl Survivor {
-    async fn members(&self, admin: &AdminClient) -> Result<MemberList, Error> {
-        admin.members(&self.url).await.map_err(|source| Error::Node {
+    async fn members(&self, admin: &AdminConnector) -> Result<MemberList, Error> {
+        admin.at(&self.url).members().await.map_err(|source| Error::Node {
             doing: "read the list of members".to_owned(),
             source,
         })
     }
 
-    async fn layout(&self, admin: &AdminClient) -> Result<LayoutStatus, Error> {
-        admin.layout(&self.url).await.map_err(|source| Error::Node {
+    async fn layout(&self, admin: &AdminConnector) -> Result<LayoutStatus, Error> {
+        admin.at(&self.url).layout().await.map_err(|source| Error::Node {
             doing: "read the shard map".to_owned(),
             source,
         })
@@ -163,10 +163,10 @@ fn statuses(survivors: &[Survivor]) -> Vec<NodeStatus> {
 }
 
 /// The members that answer.
-async fn survivors(context: &Context, admin: &AdminClient, cluster: &RaftCluster) -> Result<Vec<Survivor>, Error> {
+async fn survivors(context: &Context, admin: &AdminConnector, cluster: &RaftCluster) -> Result<Vec<Survivor>, Error> {
     let objects = read(&context.client, cluster).await?;
     let asked = objects.pods.values().filter_map(admin_url).map(|url| async move {
-        let status = admin.status(&url).await.ok()?;
+        let status = admin.at(&url).status().await.ok()?;
         Some(Survivor { url, status })
     });
     Ok(join_all(asked).await.into_iter().flatten().collect())
@@ -198,7 +198,11 @@ fn not_needed() -> RaftRecoveryStatus {
 }
 
 /// Finds out what may be lost, and asks for consent; with consent, writes down which member goes on.
-async fn decide(raw: &RaftRecovery, admin: &AdminClient, survivors: &[Survivor]) -> Result<RaftRecoveryStatus, Error> {
+async fn decide(
+    raw: &RaftRecovery,
+    admin: &AdminConnector,
+    survivors: &[Survivor],
+) -> Result<RaftRecoveryStatus, Error> {
     let statuses = statuses(survivors);
     let consent = raw.spec.consent.as_deref();
     if consent.is_some_and(|consent| is_needless(&statuses, consent)) {
@@ -262,7 +266,7 @@ async fn go_on(
     context: &Context,
     raw: &RaftRecovery,
     cluster: &RaftCluster,
-    admin: &AdminClient,
+    admin: &AdminConnector,
     survivors: &[Survivor],
     decision: &RecoveryDecision,
 ) -> Result<RaftRecoveryStatus, Error> {
@@ -282,7 +286,11 @@ async fn go_on(
                 return Ok(status);
             };
             let name = &member.status.name;
-            let message = match admin.recover(&member.url, &request).await {
+            let message = match admin
+                .at(&member.url)
+                .post(althing_admin::paths::RECOVERY, &request)
+                .await
+            {
                 Ok(()) if id == decision.survivor_id => {
                     // Not only when it serves: this object may be deleted until then, and only its status has the id.
                     record_cluster_id(context, cluster, &decision.next_cluster_id, true).await?;

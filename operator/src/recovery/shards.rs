@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use althing_admin::NodeStatus;
+use althing_admin::client::AdminConnector;
 use althing_admin::recovery::{FENCE_PATH, SHARDS_PATH, ShardRecoveryRequest};
 use althing_crds::{RaftRecovery, RaftRecoveryStatus, RecoveryPhase, ShardRecoveryDecision};
 use althing_plan::shard_recovery::{ShardStep, judge, next};
 
 use super::{ASK_CONSENT, Survivor, find, not_needed, refused, statuses, told};
-use crate::admin::AdminClient;
 use crate::error::Error;
 
 pub(super) fn decision(
@@ -30,7 +30,7 @@ pub(super) fn decision(
 /// Finds out what may be lost. With consent, the status has the decision.
 pub(super) async fn decide(
     raw: &RaftRecovery,
-    admin: &AdminClient,
+    admin: &AdminConnector,
     survivors: &[Survivor],
     leader: &NodeStatus,
 ) -> Result<RaftRecoveryStatus, Error> {
@@ -61,7 +61,7 @@ pub(super) async fn decide(
 /// Takes the next step, and returns the status after it.
 pub(super) async fn go_on(
     status: &RaftRecoveryStatus,
-    admin: &AdminClient,
+    admin: &AdminConnector,
     survivors: &[Survivor],
     decision: &ShardRecoveryDecision,
 ) -> RaftRecoveryStatus {
@@ -95,7 +95,7 @@ pub(super) async fn go_on(
         shards,
     };
     let member = find(survivors, &id);
-    let message = match admin.post(&member.url, path, &request).await {
+    let message = match admin.at(&member.url).post(path, &request).await {
         Ok(()) => format!("{} {does}", member.status.name),
         Err(error) => format!("{} does not agree yet: {error}", member.status.name),
     };

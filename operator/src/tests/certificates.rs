@@ -41,7 +41,7 @@ pub(super) async fn meet(harness: &Harness, net: u8, other: Option<&Files>) {
         let caller = caller(files);
         for ordinal in members.keys() {
             let url = format!("https://{}:2381", Members::address(net, *ordinal));
-            if let Err(error) = caller.status(&url).await {
+            if let Err(error) = caller.at(&url).status().await {
                 panic!("caller {at} and member {ordinal} refuse each other: {error}");
             }
         }

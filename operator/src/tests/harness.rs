@@ -17,7 +17,6 @@ use super::api_server::{ApiServer, Key};
 use super::members::Members;
 use super::refusals::{Refusal, Refusals};
 use super::tls;
-use crate::admin::AdminClient;
 use crate::backup::Run;
 use crate::cluster_controller::reconcile;
 use crate::context::Context;
@@ -527,7 +526,7 @@ fn context(server: &ApiServer, settings: &[&str]) -> Arc<Context> {
     let metrics = Metrics::new(&mut Registry::default());
     Arc::new(Context::new(
         server.client(),
-        AdminClient::plain().expect("a client"),
+        crate::admin::connector(None).expect("a client"),
         metrics,
         settings,
     ))

@@ -343,5 +343,5 @@ async fn transfer(
     let mut group = here.members.0.lock();
     let group = group.at_leader(here.ordinal, None)?;
     group.leader = request.to;
-    done()
+    Ok(Json(serde_json::json!({"shards": []})).into_response())
 }

@@ -365,8 +365,8 @@ async fn ask(
         temporary: query.temporary,
         ..Keyspace::default()
     };
-    group.layout.keyspaces.entry(name).or_insert(new).request = request;
-    done()
+    group.layout.keyspaces.entry(name.clone()).or_insert(new).request = request;
+    Ok(Json(group.keyspace(&name, &group.layout.keyspaces[&name])).into_response())
 }
 
 async fn end(State(here): State<Here>, Path(name): Path<String>) -> Answer {
@@ -379,14 +379,14 @@ async fn end(State(here): State<Here>, Path(name): Path<String>) -> Answer {
 
 async fn drain(State(here): State<Here>, Path(id): Path<String>) -> Answer {
     let mut group = here.members.0.lock();
-    group.at_leader(here.ordinal, None)?.layout.draining.insert(id);
-    done()
+    group.at_leader(here.ordinal, None)?.layout.draining.insert(id.clone());
+    Ok(Json(group.member(&id)).into_response())
 }
 
 async fn undrain(State(here): State<Here>, Path(id): Path<String>) -> Answer {
     let mut group = here.members.0.lock();
     group.at_leader(here.ordinal, None)?.layout.draining.remove(&id);
-    done()
+    Ok(Json(group.member(&id)).into_response())
 }
 
 async fn label(State(here): State<Here>, Path(id): Path<String>, Json(request): Json<LabelsRequest>) -> Answer {
@@ -395,6 +395,6 @@ async fn label(State(here): State<Here>, Path(id): Path<String>, Json(request): 
         .at_leader(here.ordinal, None)?
         .layout
         .labels
-        .insert(id, request.labels);
-    done()
+        .insert(id.clone(), request.labels);
+    Ok(Json(group.member(&id)).into_response())
 }

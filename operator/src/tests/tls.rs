@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use althing_admin::client::AdminConnector;
 use axum::serve::Listener;
 use k8s_openapi::ByteString;
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
@@ -20,7 +21,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::api_server::Objects;
 use super::members::Members;
-use crate::admin::{AdminClient, Identity};
+use crate::admin::Identity;
 
 /// Files by name; none without TLS.
 pub(super) type Files = BTreeMap<String, Vec<u8>>;
@@ -135,14 +136,14 @@ fn acceptor(files: &Files) -> TlsAcceptor {
 }
 
 /// Calls members with these files.
-pub(super) fn caller(files: &Files) -> AdminClient {
+pub(super) fn caller(files: &Files) -> AdminConnector {
     let identity = Identity {
         authorities: authorities(files),
         chain: certificates(&files["tls.crt"]),
         key: Arc::new(key(files)),
         host: "orders.shop.svc".into(),
     };
-    AdminClient::with_identity(&identity).unwrap()
+    crate::admin::connector(Some(&identity)).unwrap()
 }
 
 /// The entries of a Secret with a certificate for this host, signed by an authority that no member knows.

@@ -1,7 +1,7 @@
 //! Loads a keyspace of Althing by the admin API of its members.
 
 use super::Target;
-use super::members::{Members, STALE_TIME};
+use super::members::{Members, STALE_TIME, describe};
 use crate::{BackupError, LoadBatch, Revision, Users};
 use althing_admin::load::{LoadedRequest, UsersAnswer};
 use althing_admin::tenants::{self, KeyspaceQuery, Order, TenantList};
@@ -65,7 +65,7 @@ impl AdminTarget {
     /// Asks one member after another, until one does it or the refusal stays.
     pub(super) async fn call(&self, method: http::Method, path: &str, body: &Bytes) -> Result<Bytes, BackupError> {
         let answer = self.members.call(&method, path, body, STALE_TIME).await;
-        answer.map_err(|refusal| self.failed(refusal))
+        answer.map_err(|refusal| self.failed(describe(refusal)))
     }
 
     /// The cluster's tenants.
@@ -82,7 +82,7 @@ impl AdminTarget {
             .members
             .call(&method, tenants::LIST_PATH, &body, Duration::ZERO)
             .await;
-        let json = answer.map_err(|refusal| failed(refusal.to_string()))?;
+        let json = answer.map_err(|refusal| failed(describe(refusal)))?;
         serde_json::from_slice(&json).map_err(|error| failed(error.to_string()))
     }
 

@@ -1,6 +1,6 @@
 //! What a backup or restore of all keyspaces asks the admin API.
 
-use super::members::{Members, Refusal};
+use super::members::{Members, describe};
 use crate::BackupError;
 use crate::source::Head;
 use althing_admin::load::{RootToken, TOKEN_PATH};
@@ -59,16 +59,9 @@ impl Members {
     pub(crate) async fn root_token(&self, keyspace: &str) -> Result<Option<String>, Status> {
         let path = TOKEN_PATH.replace("{name}", keyspace);
         let response = self.first(&Method::POST, &path, &Bytes::new()).await;
-        let json = response.map_err(|refusal| {
-            if let Refusal::Problem {
-                reason: ProblemReason::Forbidden,
-                message,
-            } = refusal
-            {
-                Status::unauthenticated(message)
-            } else {
-                Status::unavailable(refusal.to_string())
-            }
+        let json = response.map_err(|refusal| match refusal.reason() {
+            Some(ProblemReason::Forbidden) => Status::unauthenticated(describe(refusal)),
+            Some(_) | None => Status::unavailable(describe(refusal)),
         })?;
         let parsed = serde_json::from_slice::<RootToken>(&json);
         Ok(parsed.map_err(|error| Status::internal(error.to_string()))?.token)

@@ -1,27 +1,20 @@
-//! Calls the admin API of any member of a cluster, with TLS if its URL says so.
+//! Calls the admin API of any member of a cluster, and goes on to another one if that does not do it.
 
 use crate::BackupError;
 use crate::tls::Tls;
-use althing_admin::http::{describe, direct, read_body};
-use althing_admin::{Problem, ProblemReason};
+use althing_admin::ProblemReason;
+use althing_admin::client::{AdminConnector, AdminError};
 use backon::{BackoffBuilder, ExponentialBuilder};
 use bytes::Bytes;
 use futures::future::{join_all, select_ok};
 use http::Method;
 use http::header::CONTENT_TYPE;
 use parking_lot::Mutex;
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Timeout for connecting: short, because there are other members to ask.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeout of a call. A member gives up after 5 s and two election timeouts, so its own answer still arrives.
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// Largest answer. The list of all keyspaces takes about a megabyte in a full cluster.
-const ANSWER_MAX: usize = 64 << 20;
 /// For how long a call is repeated: longer than an election or a restart.
 const RETRY_TIME: Duration = Duration::from_secs(60);
 /// For how long members may not have heard of a keyspace yet, or not that it is being loaded.
@@ -37,82 +30,33 @@ const HEDGE_DELAY: Duration = Duration::from_millis(200);
 
 type Reload = Arc<dyn Fn() -> Option<Tls> + Send + Sync>;
 
-fn client(tls: &Tls) -> Result<reqwest::Client, BackupError> {
-    tls.http_client(direct().connect_timeout(CONNECT_TIMEOUT).timeout(CALL_TIMEOUT))
+/// For people: a member's own words need no URL.
+pub(super) fn describe(error: AdminError) -> String {
+    match error.reason() {
+        Some(_) => error.cause(),
+        None => error.to_string(),
+    }
+}
+
+/// How much an error says: followers know no more than that the leader is another member, and a silent one may be down while the
+/// leader has a reason.
+fn weight(error: &AdminError) -> u8 {
+    match error {
+        AdminError::Refused { problem, .. } if problem.reason == ProblemReason::NotLeader => 0,
+        AdminError::Silent { .. } => 1,
+        AdminError::Status { .. } => 2,
+        AdminError::Refused { .. } => 3,
+    }
 }
 
 /// The members of a cluster. Clones share their connections. Without `Debug`: they are called with a private key.
 #[derive(Clone)]
 pub struct Members {
-    http: Arc<Mutex<reqwest::Client>>,
+    connector: Arc<Mutex<AdminConnector>>,
     reload: Option<Reload>,
     urls: Arc<[String]>,
     /// The member that did the last call.
     last: Arc<AtomicUsize>,
-}
-
-/// Why no member has done a call.
-#[derive(Debug)]
-pub(super) enum Refusal {
-    /// A member gives a reason.
-    Problem {
-        /// For programs.
-        reason: ProblemReason,
-        /// For people.
-        message: String,
-    },
-    /// The server lacks the path.
-    NoRoute {
-        /// The URL that was called.
-        url: String,
-    },
-    /// There is no answer, or none of the admin API.
-    Silent {
-        /// The URL that was called.
-        url: String,
-        /// The error with its causes.
-        why: String,
-    },
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Problem { message, .. } => f.write_str(message),
-            Self::NoRoute { url } => write!(
-                f,
-                "{url} is not found; is it the admin port, and do the members run 0.1.1 or later?"
-            ),
-            Self::Silent { url, why } => write!(f, "{url} does not answer: {why}"),
-        }
-    }
-}
-
-impl Refusal {
-    /// Whether the same call would be refused for good.
-    pub(super) fn is_final(&self) -> bool {
-        matches!(
-            self,
-            Self::Problem {
-                reason: ProblemReason::Invalid,
-                ..
-            }
-        )
-    }
-
-    /// How much it says: followers know no more than that the leader is another member, and a silent one may be down while
-    /// the leader has a reason.
-    fn weight(&self) -> u8 {
-        match self {
-            Self::Problem {
-                reason: ProblemReason::NotLeader,
-                ..
-            } => 0,
-            Self::Silent { .. } => 1,
-            Self::NoRoute { .. } => 2,
-            Self::Problem { .. } => 3,
-        }
-    }
 }
 
 impl Members {
@@ -122,7 +66,7 @@ impl Members {
     /// If the certificates cannot be used.
     pub fn new(urls: Vec<String>, tls: &Tls) -> Result<Self, BackupError> {
         Ok(Self {
-            http: Arc::new(Mutex::new(client(tls)?)),
+            connector: Arc::new(Mutex::new(tls.admin_connector(|builder| builder)?)),
             reload: None,
             urls: urls.iter().map(|url| url.trim_end_matches('/').to_owned()).collect(),
             last: Arc::default(),
@@ -139,8 +83,9 @@ impl Members {
     }
 
     pub(super) fn reload(&self) {
-        if let Some(http) = self.reload.as_ref().and_then(|read| client(&read()?).ok()) {
-            *self.http.lock() = http;
+        let tls = self.reload.as_ref().and_then(|read| read());
+        if let Some(connector) = tls.and_then(|tls| tls.admin_connector(|builder| builder).ok()) {
+            *self.connector.lock() = connector;
         }
     }
 
@@ -151,7 +96,7 @@ impl Members {
         path: &str,
         body: &Bytes,
         stale: Duration,
-    ) -> Result<Bytes, Refusal> {
+    ) -> Result<Bytes, AdminError> {
         let (began, mut pauses) = (Instant::now(), PAUSES.build());
         loop {
             let refusal = match self.first(method, path, body).await {
@@ -159,12 +104,12 @@ impl Members {
                 Err(refusal) => refusal,
             };
             let patience = match &refusal {
-                Refusal::NoRoute { .. } => Duration::ZERO,
-                Refusal::Silent { .. } => {
+                AdminError::Status { status, .. } if *status == http::StatusCode::NOT_FOUND => Duration::ZERO,
+                AdminError::Silent { .. } | AdminError::Status { .. } => {
                     self.reload();
                     RETRY_TIME
                 }
-                Refusal::Problem { reason, .. } => match reason {
+                AdminError::Refused { problem, .. } => match problem.reason {
                     ProblemReason::NotLeader | ProblemReason::Unavailable | ProblemReason::LearnerBehind => RETRY_TIME,
                     ProblemReason::NotFound | ProblemReason::Conflict => stale,
                     ProblemReason::Invalid | ProblemReason::OtherCluster | ProblemReason::Forbidden => Duration::ZERO,
@@ -184,7 +129,7 @@ impl Members {
             Box::pin(async move {
                 let answer = self.exchange(method, &self.urls[member], path, body).await?;
                 self.last.store(member, Ordering::Relaxed);
-                Ok::<_, Refusal>(answer)
+                Ok::<_, AdminError>(answer)
             })
         };
         self.urls.get(last)?;
@@ -202,8 +147,8 @@ impl Members {
     }
 
     /// Asks one member after another, beginning with the one that did the last call. Returns the most telling refusal.
-    pub(super) async fn first(&self, method: &Method, path: &str, body: &Bytes) -> Result<Bytes, Refusal> {
-        let mut refusal: Option<Refusal> = None;
+    pub(super) async fn first(&self, method: &Method, path: &str, body: &Bytes) -> Result<Bytes, AdminError> {
+        let mut refusal: Option<AdminError> = None;
         let last = self.last.load(Ordering::Relaxed);
         for turn in 0..self.urls.len() {
             let member = (last + turn) % self.urls.len();
@@ -213,14 +158,14 @@ impl Members {
                     return Ok(answer);
                 }
                 // Another member would forward keys to the one that has no room for them.
-                Err(other) if other.is_final() => return Err(other),
+                Err(other) if other.reason() == Some(ProblemReason::Invalid) => return Err(other),
                 Err(other) => {
-                    let before = refusal.take().filter(|before| before.weight() > other.weight());
+                    let before = refusal.take().filter(|before| weight(before) > weight(&other));
                     refusal = Some(before.unwrap_or(other));
                 }
             }
         }
-        Err(refusal.unwrap_or_else(|| Refusal::Silent {
+        Err(refusal.unwrap_or_else(|| AdminError::Silent {
             url: "the cluster".to_owned(),
             why: "no member is known".to_owned(),
         }))
@@ -234,34 +179,17 @@ impl Members {
         join_all(asked).await.into_iter().filter_map(Result::ok).collect()
     }
 
-    async fn exchange(&self, method: &Method, base: &str, path: &str, body: &Bytes) -> Result<Bytes, Refusal> {
-        let url = format!("{base}{path}");
-        let silent = |why: String| Refusal::Silent { url: url.clone(), why };
+    async fn exchange(&self, method: &Method, base: &str, path: &str, body: &Bytes) -> Result<Bytes, AdminError> {
         // A batch of keys begins with its version.
-        let is_json = body.first() == Some(&b'{');
-        let content = if is_json {
-            "application/json"
-        } else {
-            "application/octet-stream"
+        let content = match body.first() {
+            Some(b'{') => "application/json",
+            Some(_) | None => "application/octet-stream",
         };
-        let http = self.http.lock().clone();
-        let request = http.request(method.clone(), &url).header(CONTENT_TYPE, content);
-        let response = request
-            .body(body.clone())
-            .send()
-            .await
-            .map_err(describe)
-            .map_err(silent)?;
-        let status = response.status();
-        let body = read_body(response, ANSWER_MAX).await.map_err(silent)?;
-        if status.is_success() {
-            return Ok(body.into());
-        }
-        match serde_json::from_slice::<Problem>(&body) {
-            Ok(Problem { reason, message, .. }) => Err(Refusal::Problem { reason, message }),
-            Err(_) if status == http::StatusCode::NOT_FOUND => Err(Refusal::NoRoute { url }),
-            Err(_) => Err(silent(format!("its answer is {status}; is it the admin port?"))),
-        }
+        let member = self.connector.lock().at(base);
+        let response = member.exchange(method.clone(), path, |request| {
+            request.header(CONTENT_TYPE, content).body(body.clone())
+        });
+        response.await.map(Bytes::from)
     }
 }
 
@@ -277,7 +205,7 @@ mod tests {
         let router = axum::Router::new().fallback(async || "here");
         tokio::spawn(axum::serve(healthy, router).into_future());
         let members = Members::new(urls.to_vec(), &Tls::default()).unwrap();
-        let answer = tokio::time::timeout(CALL_TIMEOUT / 2, members.clone().fastest(&Method::GET, "/")).await;
+        let answer = tokio::time::timeout(Duration::from_secs(5), members.clone().fastest(&Method::GET, "/")).await;
         assert_eq!(answer.unwrap().unwrap(), "here");
         assert_eq!(members.last.load(Ordering::Relaxed), 1);
     }

@@ -1,6 +1,7 @@
 //! The client of both ends of a [migration](althing_admin::migration). Each call is repeated for a minute at most.
 
 use super::admin::{AdminTarget, json};
+use super::members::describe;
 use crate::BackupError;
 use althing_admin::migration::{
     self, DepartureAction, MigrationProgress, MigrationState, PreparationAction, SwitchRequest,
@@ -18,7 +19,7 @@ impl AdminTarget {
             .await
         {
             Ok(response) => serde_json::from_slice(&response).map_err(|error| self.failed(error)),
-            Err(refusal) => Err(self.failed(refusal)),
+            Err(refusal) => Err(self.failed(describe(refusal))),
         }
     }
 

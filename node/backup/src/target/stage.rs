@@ -3,7 +3,7 @@
 
 use super::Target;
 use super::admin::{AdminTarget, json};
-use super::members::{Refusal, STALE_TIME};
+use super::members::{STALE_TIME, describe};
 use crate::checksum::Checksum;
 use crate::source::Page;
 use crate::{BackupError, Change, LeaseId, LoadBatch, Revision, Users};
@@ -87,8 +87,8 @@ impl Stage {
         let path = self.path(template);
         let answer = self.target.members.call(&Method::POST, &path, &body, STALE_TIME).await;
         answer.map_err(|refusal| {
-            self.state().is_refused |= refusal.is_final();
-            self.target.failed(refusal)
+            self.state().is_refused |= refusal.reason() == Some(ProblemReason::Invalid);
+            self.target.failed(describe(refusal))
         })
     }
 
@@ -211,11 +211,8 @@ impl Stage {
             .await
         {
             Ok(answer) => Ok(self.update(&answer)?.phase),
-            Err(Refusal::Problem {
-                reason: ProblemReason::NotFound,
-                ..
-            }) => Ok(LoadPhase::Cancelled),
-            Err(refusal) => Err(self.target.failed(refusal)),
+            Err(refusal) if refusal.reason() == Some(ProblemReason::NotFound) => Ok(LoadPhase::Cancelled),
+            Err(refusal) => Err(self.target.failed(describe(refusal))),
         }
     }
 }

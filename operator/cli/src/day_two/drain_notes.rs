@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use althing_admin::client::AdminError;
 use althing_admin::disruption::{DisruptionReport, Impact, ShardImpact};
 use althing_crds::{RaftCluster, names};
 use althing_plan::advice::{Action, Advice};
@@ -60,7 +61,11 @@ pub(super) async fn ask<'a>(
         let report = async {
             claim.map_err(|error| format!("cannot read its claim: {error}"))?;
             let member = reach_any(&kubernetes, &cluster.name_any(), pod).await?;
-            member.disruption(&pod.name_any()).await
+            member
+                .admin
+                .disruption(&pod.name_any())
+                .await
+                .map_err(AdminError::cause)
         };
         let report = report.await;
         (full_name(pod), MemberDisruption { report, claim: state })

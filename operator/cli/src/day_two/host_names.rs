@@ -1,5 +1,6 @@
 //! `althing host-names`: the names by which clients reach the keyspace `default`.
 
+use althing_admin::client::AdminError;
 use althing_admin::host_names::{HostNames, IN_USE_SECONDS};
 use althing_crds::RaftCluster;
 use serde_json::json;
@@ -16,7 +17,7 @@ pub(super) async fn list(args: &Tenants, place: Where<'_>, cluster: &RaftCluster
     let members = Members::find(place, cluster, Purpose::Read).await?;
     let mut why = "no member runs".to_owned();
     for member in &members.reached {
-        match member.host_names().await {
+        match member.admin.host_names().await.map_err(AdminError::cause) {
             Ok(names) if matches!(args.output, Output::Table | Output::Wide) => return print(&text(paint(), &names)),
             Ok(names) => return print(&rendered(args.output, &json!(names)).map_err(Error::DayTwo)?),
             Err(error) => why = format!("{}: {error}", member.name),

@@ -3,27 +3,18 @@
 //! In Kubernetes only pods reach the members, so `kubectl port-forward` leads to each of them. It goes through the kubelet,
 //! which firewalls and NetworkPolicies let pass. The API server's own proxy connects to pods itself, and often may not.
 
+use std::net::Ipv4Addr;
 use std::process::Stdio;
 use std::time::Duration;
 
-use althing_admin::conditions::{Conditions, RETRY_PATH};
-use althing_admin::disruption::{self, DisruptionReport};
-use althing_admin::history::{History, HistoryQuery};
-use althing_admin::host_names::{self, HostNames};
-use althing_admin::migration::{DEPARTURE_PATH, Departure, DepartureAction};
-use althing_admin::tenants::{self, DeletionRequest, TenantList};
-use althing_admin::{NodeStatus, Problem, ShardList, TransferLeaderRequest, paths};
+use althing_admin::NodeStatus;
+use althing_admin::client::{AdminClient, AdminConnector, AdminError};
+use althing_admin::http::describe;
 use althing_crds::{RaftCluster, names};
-use axum::body::{Bytes, to_bytes};
-use axum::http::header::CONTENT_TYPE;
-use axum::http::{Method, Request, StatusCode};
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::client::Body;
-use kube::config::Kubeconfig;
-use kube::{Client, Config, ResourceExt};
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use kube::ResourceExt;
+use reqwest::{Certificate, ClientBuilder, Identity};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
@@ -31,7 +22,6 @@ use tokio::time::timeout;
 use super::credentials::{Credential, Credentials, has_tls};
 use crate::error::Error;
 use crate::kubernetes::Kubernetes;
-use crate::kv::cause;
 use crate::local::ports::Ports;
 use crate::show::ON_THIS_MACHINE;
 
@@ -41,12 +31,8 @@ const FORWARD_TIMEOUT: Duration = Duration::from_secs(20);
 const COMPLAINT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The largest complaint of kubectl that is shown, in bytes.
 const COMPLAINT_MAX: u64 = 4096;
-/// Timeout of a call. A member gives up a change after 5 s and two election timeouts, so its refusal still arrives.
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of a call for what a member has in memory, while a person waits: a member that hangs is what they are looking for.
 const PROMPT_TIMEOUT: Duration = Duration::from_secs(4);
-/// The largest answer. The shard map and the metrics of a full cluster take a few megabytes.
-const ANSWER_MAX: usize = 64 << 20;
 /// The operator's certificate in the Secret of members, and its key. Members let it change things.
 const CERTIFICATE: [&str; 2] = ["operator.crt", "operator.key"];
 
@@ -79,7 +65,7 @@ pub(super) enum Purpose {
 /// A member that can be called.
 pub(super) struct Member {
     pub(super) name: String,
-    client: Client,
+    pub(super) admin: AdminClient,
     /// Leads to it until it is dropped.
     _forward: Option<Forward>,
 }
@@ -158,7 +144,7 @@ impl Members {
             match client {
                 Ok(client) => members.reached.push(Member {
                     name: member.name.clone(),
-                    client,
+                    admin: client,
                     _forward: None,
                 }),
                 Err(why) => members.missing.push((member.name.clone(), why)),
@@ -170,7 +156,7 @@ impl Members {
     /// The statuses of members that answer, each with its member.
     pub(super) async fn statuses(&self) -> Vec<(&Member, NodeStatus)> {
         let asked = self.reached.iter().map(|member| async move {
-            let status = member.status().await.ok()?;
+            let status = member.admin.status().await.ok()?;
             Some((member, status))
         });
         join_all(asked).await.into_iter().flatten().collect()
@@ -178,8 +164,8 @@ impl Members {
 }
 
 /// Gives a call up after [`PROMPT_TIMEOUT`].
-pub(super) async fn promptly<T>(call: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-    let answer = timeout(PROMPT_TIMEOUT, call).await;
+pub(super) async fn promptly<T>(call: impl Future<Output = Result<T, AdminError>>) -> Result<T, String> {
+    let answer = timeout(PROMPT_TIMEOUT, async { call.await.map_err(AdminError::cause) }).await;
     answer.unwrap_or_else(|_| Err(format!("no answer within {} s", PROMPT_TIMEOUT.as_secs())))
 }
 
@@ -194,7 +180,7 @@ async fn reach(kubernetes: &Kubernetes, cluster: &str, pod: &Pod, credentials: &
     let tls = credential.map(|credential| Tls { host, credential });
     let (forward, port) = forward(kubernetes, &name).await?;
     Ok(Member {
-        client: client(port, tls.as_ref())?,
+        admin: client(port, tls.as_ref())?,
         name,
         _forward: Some(forward),
     })
@@ -242,50 +228,45 @@ fn forwarded(line: &str) -> Option<u16> {
     address.rsplit_once(':')?.1.parse().ok()
 }
 
-/// Makes a client for a port of this machine that leads to a member. It is the client of API servers, which has TLS already.
-/// So it gets what a kubeconfig would say.
-fn client(port: u16, tls: Option<&Tls<'_>>) -> Result<Client, String> {
-    let scheme = if tls.is_some() { "https" } else { "http" };
-    // An empty authority keeps the client from reading those of this machine.
-    let mut cluster = json!({"server": format!("{scheme}://127.0.0.1:{port}"), "certificate-authority-data": ""});
-    let mut user = json!({});
-    if let Some(tls) = tls {
-        cluster["tls-server-name"] = json!(tls.host);
-        match tls.credential {
-            Credential::Nothing => cluster["insecure-skip-tls-verify"] = json!(true),
-            Credential::Reader(files) => {
-                cluster["insecure-skip-tls-verify"] = json!(true);
-                user["client-certificate-data"] = entry(files, names::ENTRY_CERTIFICATE)?;
-                user["client-key-data"] = entry(files, names::ENTRY_KEY)?;
-            }
-            Credential::Operator(files) => {
-                cluster["certificate-authority-data"] = entry(files, names::ENTRY_AUTHORITIES)?;
-                user["client-certificate-data"] = entry(files, CERTIFICATE[0])?;
-                user["client-key-data"] = entry(files, CERTIFICATE[1])?;
-            }
+/// Makes a client for a port of this machine that leads to a member.
+fn client(port: u16, tls: Option<&Tls<'_>>) -> Result<AdminClient, String> {
+    let Some(tls) = tls else {
+        return AdminClient::new(&format!("http://127.0.0.1:{port}")).map_err(AdminError::cause);
+    };
+    let unusable = |error: reqwest::Error| format!("its certificates cannot be used: {}", describe(error));
+    let identity = |files, [certificate, key]: [&str; 2]| {
+        let pem = [entry(files, certificate)?, b"\n", entry(files, key)?].concat();
+        Identity::from_pem(&pem).map_err(unusable)
+    };
+    let (identity, authorities) = match tls.credential {
+        Credential::Nothing => (None, None),
+        Credential::Reader(files) => (
+            Some(identity(files, [names::ENTRY_CERTIFICATE, names::ENTRY_KEY])?),
+            None,
+        ),
+        Credential::Operator(files) => {
+            let authorities =
+                Certificate::from_pem_bundle(entry(files, names::ENTRY_AUTHORITIES)?).map_err(unusable)?;
+            (Some(identity(files, CERTIFICATE)?), Some(authorities))
         }
-    }
-    let name = "member";
-    let kubeconfig = json!({
-        "current-context": name,
-        "contexts": [{"name": name, "context": {"cluster": name, "user": name}}],
-        "clusters": [{"name": name, "cluster": cluster}],
-        "users": [{"name": name, "user": user}],
-    });
-    let kubeconfig: Kubeconfig = serde_json::from_value(kubeconfig).map_err(|error| error.to_string())?;
-    let mut config = Config::try_from(kubeconfig).map_err(|error| cause(&error))?;
-    // The port is on this machine, whatever proxy leads elsewhere.
-    config.proxy_url = None;
-    // A member's refusal is shown, and not tried again.
-    config.default_retry = false;
-    Client::try_from(config).map_err(|error| cause(&error))
+    };
+    let connector = AdminConnector::new(|builder| {
+        let builder = builder
+            .resolve(tls.host, (Ipv4Addr::LOCALHOST, port).into())
+            .http1_only();
+        let builder = identity.into_iter().fold(builder, ClientBuilder::identity);
+        match authorities {
+            Some(authorities) => builder.tls_certs_only(authorities),
+            None => builder.tls_danger_accept_invalid_certs(true),
+        }
+    })?;
+    Ok(connector.at(&format!("https://{}:{port}", tls.host)))
 }
 
-/// An entry of a Secret in base64, as the API server and kubeconfigs write it.
-fn entry(secret: &Secret, name: &str) -> Result<Value, String> {
+fn entry<'a>(secret: &'a Secret, name: &str) -> Result<&'a [u8], String> {
     let found = secret.data.as_ref().and_then(|data| data.get(name));
     let missing = || format!("Secret {} has no {name}", secret.name_any());
-    found.map(|bytes| json!(bytes)).ok_or_else(missing)
+    found.map(|bytes| &bytes.0[..]).ok_or_else(missing)
 }
 
 impl Member {
@@ -300,105 +281,12 @@ impl Member {
         )
         .await
     }
-
-    /// Asks whether any member may stop, or lose its volume.
-    pub(super) async fn disruption(&self, member: &str) -> Result<DisruptionReport, String> {
-        parsed(&self.read(&disruption::PATH.replace("{id}", member)).await?)
-    }
-
-    /// Reads the member's status.
-    pub(super) async fn status(&self) -> Result<NodeStatus, String> {
-        parsed(&self.read(paths::STATUS).await?)
-    }
-
-    /// Reads what the member remembers of a time.
-    pub(super) async fn history(&self, query: &HistoryQuery) -> Result<History, String> {
-        parsed(&self.read(&query.path()).await?)
-    }
-
-    /// Reads a path of the admin API, such as the metrics.
-    pub(super) async fn read(&self, path: &str) -> Result<Bytes, String> {
-        self.call(Method::GET, path, Vec::new()).await
-    }
-
-    /// Has another member lead a shard that this one leads. Returns the id of the new leader, if the member knows it.
-    pub(super) async fn transfer(&self, shard: u64, to: Option<String>) -> Result<Option<String>, String> {
-        let path = paths::TRANSFER_LEADER.replace("{id}", &shard.to_string());
-        let request = serde_json::to_vec(&TransferLeaderRequest { to }).map_err(|error| error.to_string())?;
-        let shards: ShardList = parsed(&self.call(Method::POST, &path, request).await?)?;
-        let moved = shards.shards.into_iter().find(|status| status.id == shard);
-        Ok(moved.and_then(|status| status.leader))
-    }
-
-    pub(super) async fn retry(&self, shard: u64) -> Result<Conditions, String> {
-        let path = RETRY_PATH.replace("{id}", &shard.to_string());
-        parsed(&self.call(Method::POST, &path, Vec::new()).await?)
-    }
-
-    pub(super) async fn host_names(&self) -> Result<HostNames, String> {
-        parsed(&self.read(host_names::PATH).await?)
-    }
-
-    pub(super) async fn tenants(&self) -> Result<TenantList, String> {
-        parsed(&self.read(tenants::LIST_PATH).await?)
-    }
-
-    /// Deletes a tenant without a grace period.
-    pub(super) async fn purge(&self, uid: &str) -> Result<(), String> {
-        let request = serde_json::to_vec(&DeletionRequest::default()).map_err(|error| error.to_string())?;
-        self.call(Method::PUT, &tenants::DELETION_PATH.replace("{uid}", uid), request)
-            .await
-            .map(drop)
-    }
-
-    pub(super) async fn forget(&self, left: &Departure) -> Result<(), String> {
-        let request =
-            serde_json::to_vec(&DepartureAction::Forget(left.operation)).map_err(|error| error.to_string())?;
-        self.call(Method::POST, &DEPARTURE_PATH.replace("{name}", &left.keyspace), request)
-            .await
-            .map(drop)
-    }
-
-    async fn call(&self, method: Method, path: &str, body: Vec<u8>) -> Result<Bytes, String> {
-        let request = Request::builder()
-            .method(method)
-            .uri(path)
-            .header(CONTENT_TYPE, "application/json")
-            .body(Body::from(body))
-            .map_err(|error| error.to_string())?;
-        let (status, body) = exchange(&self.client, request, CALL_TIMEOUT).await?;
-        if status.is_success() {
-            return Ok(body);
-        }
-        match serde_json::from_slice::<Problem>(&body) {
-            Ok(problem) => Err(problem.message),
-            Err(_) => Err(format!("it answers {status}")),
-        }
-    }
-}
-
-/// Sends a request, and reads the whole answer.
-pub(super) async fn exchange(
-    client: &Client,
-    request: Request<Body>,
-    longest: Duration,
-) -> Result<(StatusCode, Bytes), String> {
-    let exchange = async {
-        let answer = client.send(request).await.map_err(|error| cause(&error))?;
-        let status = answer.status();
-        let body = to_bytes(axum::body::Body::new(answer.into_body()), ANSWER_MAX).await;
-        Ok::<_, String>((status, body.map_err(|error| cause(&error))?))
-    };
-    let answer = timeout(longest, exchange).await;
-    answer.map_err(|_| format!("it takes longer than {longest:?} to answer"))?
-}
-
-fn parsed<T: DeserializeOwned>(answer: &[u8]) -> Result<T, String> {
-    serde_json::from_slice(answer).map_err(|error| format!("its answer cannot be read: {error}"))
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use althing_admin::client::AdminError;
 use althing_admin::conditions::MemberConditionKind;
 use althing_crds::RaftCluster;
 
@@ -33,7 +34,8 @@ pub(super) async fn run(args: &RetryShard, place: Where<'_>, cluster: &RaftClust
                 member.name
             ))
         };
-        let mut conditions = member.retry(*shard).await.map_err(stop)?.member.into_iter();
+        let retried = member.admin.retry_shard(*shard).await.map_err(AdminError::cause);
+        let mut conditions = retried.map_err(stop)?.member.into_iter();
         if let Some(suspended) = conditions.find(|condition| condition.kind == MemberConditionKind::ShardSuspended) {
             return Err(stop(suspended.message));
         }

@@ -1,6 +1,7 @@
 //! `althing tenants` and `althing purge`. They ask the members, because a deleted tenant has no layout.
 
-use althing_admin::migration::DeparturePhase;
+use althing_admin::client::AdminError;
+use althing_admin::migration::{DepartureAction, DeparturePhase};
 use althing_admin::tenants::{TenantList, TenantPhase, state_id};
 use althing_crds::names::DEFAULT_KEYSPACE;
 use althing_crds::{RaftCluster, ShardLayout};
@@ -26,7 +27,7 @@ async fn read<'a>(members: &'a Members, cluster: &str) -> Result<(&'a Member, Te
             "no member that answers leads the cluster\n  `althing why {cluster}` says why"
         )));
     };
-    let listed = member.tenants().await.map_err(|why| {
+    let listed = member.admin.tenants().await.map_err(AdminError::cause).map_err(|why| {
         Error::DayTwo(format!(
             "{} lists no tenants: {why}\n  `althing status {cluster}` shows the members",
             member.name
@@ -96,7 +97,13 @@ pub(super) async fn purge(
                 left.to_name
             )));
         }
-        leader.forget(left).await.map_err(Error::DayTwo)?;
+        let forget = DepartureAction::Forget(left.operation);
+        leader
+            .admin
+            .depart(&left.keyspace, &forget)
+            .await
+            .map_err(AdminError::cause)
+            .map_err(Error::DayTwo)?;
         return print_lines(&[format!(
             "the name {} is free in {cluster}; tenant {uid} has left for {}, and its layout must name the cluster that serves it",
             left.keyspace, left.to_name
@@ -109,7 +116,12 @@ pub(super) async fn purge(
     };
     let name = &tenant.name;
     if tenant.phase == TenantPhase::Deleted {
-        leader.purge(uid).await.map_err(Error::DayTwo)?;
+        leader
+            .admin
+            .delete_tenant(uid, 0)
+            .await
+            .map_err(AdminError::cause)
+            .map_err(Error::DayTwo)?;
     } else if tenant.phase != TenantPhase::Dropping {
         return Err(Error::DayTwo(format!(
             "tenant {uid} (keyspace {name}) is not deleted\n  first delete its ShardLayout, with deletionPolicy Delete"

@@ -74,7 +74,10 @@ struct Look {
 }
 
 async fn look(member: &Member) -> (String, Look) {
-    let (status, metrics) = tokio::join!(promptly(member.status()), promptly(member.read(paths::METRICS)));
+    let (status, metrics) = tokio::join!(
+        promptly(member.admin.status()),
+        promptly(member.admin.read(paths::METRICS))
+    );
     let requests = metrics
         .ok()
         .and_then(|metrics| counted(&String::from_utf8_lossy(&metrics), REQUESTS));

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use althing_admin::NodeStatus;
+use althing_admin::client::AdminError;
+use althing_admin::{NodeStatus, TransferLeaderRequest};
 use althing_crds::RaftCluster;
 use althing_plan::view::leader;
 use futures::future::join_all;
@@ -99,7 +100,7 @@ pub(super) async fn run(args: &TransferLeader, place: Where<'_>, cluster: &RaftC
     for some in transfer.shards.chunks(AT_ONCE) {
         let asked = some
             .iter()
-            .map(|(shard, to)| async move { (*shard, member.transfer(*shard, to.clone()).await) });
+            .map(|(shard, to)| async move { (*shard, hand_over(member, *shard, to.clone()).await) });
         for (shard, answer) in join_all(asked).await {
             match answer {
                 Ok(leader) => *leads.entry(name(leader)).or_default() += 1,
@@ -116,6 +117,15 @@ pub(super) async fn run(args: &TransferLeader, place: Where<'_>, cluster: &RaftC
         )));
     }
     print_lines(&[format!("{}: {}", place.place(), told(&from.name, &leads))])
+}
+
+/// Returns the id of the shard's new leader, if the member knows it.
+async fn hand_over(member: &Member, shard: u64, to: Option<String>) -> Result<Option<String>, String> {
+    let shards = member.admin.transfer_leader(shard, &TransferLeaderRequest { to }).await;
+    let mut shards = shards.map_err(AdminError::cause)?.shards.into_iter();
+    Ok(shards
+        .find(|status| status.id == shard)
+        .and_then(|status| status.leader))
 }
 
 #[cfg(test)]

@@ -32,12 +32,12 @@ fn wall_millis() -> u64 {
 async fn ask(member: &Member, windows: &Windows) -> Witness {
     let [now, before] = windows.queries();
     let told = async {
-        let before = promptly(member.history(&before)).await?;
+        let before = promptly(member.admin.history(&before)).await?;
         let asked = wall_millis();
-        let now = promptly(member.history(&now)).await?;
+        let now = promptly(member.admin.history(&now)).await?;
         Ok::<_, String>(Told::new(now, before, asked..=wall_millis()))
     };
-    let (told, status) = tokio::join!(told, promptly(member.status()));
+    let (told, status) = tokio::join!(told, promptly(member.admin.status()));
     Witness {
         name: member.name.clone(),
         told: told.map_err(|reason| Silence {

@@ -234,7 +234,7 @@ impl Round<'_> {
         };
         let ignored = unsupported::of_layout(raw).into_iter().next();
         let refused = refused.or(ignored.map(|message| Obstacle {
-            reason: Reason::Refused.word(),
+            reason: Reason::Refused,
             message,
             stuck: true,
         }));
@@ -294,7 +294,7 @@ impl Round<'_> {
                     },
                 ..
             }) => Err(Obstacle {
-                reason: Reason::Refused.word(),
+                reason: Reason::Refused,
                 message,
                 stuck: true,
             }),
@@ -331,7 +331,7 @@ impl Round<'_> {
             look.waits.extend(lacks.map(|reason| Wait {
                 // With the message, so that another cause is told too.
                 subject: format!("{name}: {}", ready.message),
-                reason: reason.word(),
+                reason,
                 message: format!("ShardLayout {name}: {}", ready.message),
             }));
         } else if let Some(working) = condition(status, "Progressing").filter(|one| one.status == "True") {
@@ -371,7 +371,7 @@ fn unserved(port: u16, of_a_member: bool, listens: bool) -> Option<Obstacle> {
         (false, true) => return None,
     };
     Some(Obstacle {
-        reason: Reason::PortNotServed.word(),
+        reason: Reason::PortNotServed,
         message,
         stuck,
     })
@@ -397,7 +397,7 @@ fn condition<'a>(status: &'a ShardLayoutStatus, kind: &str) -> Option<&'a Condit
 
 fn failed(message: String) -> Obstacle {
     Obstacle {
-        reason: Reason::StepFailed.word(),
+        reason: Reason::StepFailed,
         message,
         stuck: false,
     }

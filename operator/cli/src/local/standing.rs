@@ -15,17 +15,14 @@ const TOLD_ELSEWHERE: [Reason; 2] = [Reason::MemberPending, Reason::MemberFailin
 
 /// When each wait or block began, and whether it was printed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Standing(BTreeMap<(String, &'static str), (Instant, bool)>);
+pub(super) struct Standing(BTreeMap<(String, Reason), (Instant, bool)>);
 
 impl Standing {
     /// Returns one line for each wait and block that has lasted too long, once. `of_layouts` are the waits of the
     /// cluster's layouts.
     pub(super) fn look(&mut self, plan: &Plan, of_layouts: &[Wait], now: Instant) -> Vec<String> {
         let blocked = plan.blocked.iter().map(|wait| (wait, BLOCK_TOLD_AFTER, "stuck"));
-        let waits = plan
-            .waits
-            .iter()
-            .filter(|wait| !Reason::includes(&TOLD_ELSEWHERE, wait.reason));
+        let waits = plan.waits.iter().filter(|wait| !TOLD_ELSEWHERE.contains(&wait.reason));
         let waits = waits
             .chain(of_layouts)
             .map(|wait| (wait, WAIT_TOLD_AFTER, "still waits"));
@@ -49,7 +46,7 @@ impl Standing {
 mod tests {
     use super::*;
 
-    fn wait(reason: &'static str, message: &str) -> Wait {
+    fn wait(reason: Reason, message: &str) -> Wait {
         Wait {
             subject: "t-0".to_owned(),
             reason,
@@ -71,28 +68,28 @@ mod tests {
         };
         let none: [String; 0] = [];
         let (behind, full) = (
-            wait("LearnerBehind", "lacks 9"),
-            wait("WritesRefused", "0 MiB are free"),
+            wait(Reason::LearnerBehind, "lacks 9"),
+            wait(Reason::WritesRefused, "0 MiB are free"),
         );
         assert_eq!(at(0, std::slice::from_ref(&behind), std::slice::from_ref(&full)), none);
         assert_eq!(
             at(1, std::slice::from_ref(&behind), std::slice::from_ref(&full)),
             ["stuck (WritesRefused): 0 MiB are free"]
         );
-        let behind = wait("LearnerBehind", "lacks 7");
+        let behind = wait(Reason::LearnerBehind, "lacks 7");
         assert_eq!(
             at(5, std::slice::from_ref(&behind), &[]),
             ["still waits (LearnerBehind): lacks 7"]
         );
         assert_eq!(at(9, std::slice::from_ref(&behind), std::slice::from_ref(&full)), none);
         assert_eq!(at(10, &[], &[full]), ["stuck (WritesRefused): 0 MiB are free"]);
-        assert_eq!(at(99, &[wait("MemberFailing", "x")], &[]), none);
+        assert_eq!(at(99, &[wait(Reason::MemberFailing, "x")], &[]), none);
     }
 
     #[test]
     fn a_layouts_wait_is_told_once() {
         let start = Instant::now();
-        let (mut standing, few) = (Standing::default(), [wait("Resharding", "too few keys")]);
+        let (mut standing, few) = (Standing::default(), [wait(Reason::Resharding, "too few keys")]);
         let told = [0, 5, 6].map(|seconds| {
             let lines = standing.look(&Plan::default(), &few, start + Duration::from_secs(seconds));
             lines.join(" ")

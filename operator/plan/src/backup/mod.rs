@@ -8,10 +8,10 @@ pub mod rollback;
 pub mod run;
 pub mod schedule;
 
-use crate::{ConditionKind, ConditionState, ConditionStatus};
+use crate::{ConditionKind, ConditionState, ConditionStatus, Reason};
 
 /// The three conditions of backups, restores and schedules.
-fn conditions(states: [(ConditionStatus, &str, &str); 3]) -> Vec<ConditionState> {
+fn conditions(states: [(ConditionStatus, Reason, &str); 3]) -> Vec<ConditionState> {
     let kinds = [
         ConditionKind::Ready,
         ConditionKind::Progressing,
@@ -22,7 +22,7 @@ fn conditions(states: [(ConditionStatus, &str, &str); 3]) -> Vec<ConditionState>
         .map(|(kind, (status, reason, message))| ConditionState {
             kind,
             status,
-            reason: reason.to_owned(),
+            reason: reason.to_string(),
             message: message.to_owned(),
         })
         .collect()

@@ -169,7 +169,7 @@ pub enum RunState {
     /// It cannot begin or end yet.
     Waiting {
         /// One word for programs.
-        reason: &'static str,
+        reason: Reason,
         /// A sentence for people.
         message: String,
         /// Whether only a person can help.
@@ -229,25 +229,25 @@ impl RunState {
             Self::Running { message } => {
                 let message = message.as_str();
                 conditions([
-                    (False, RUNNING, message),
-                    (True, RUNNING, message),
-                    (False, RUNNING, message),
+                    (False, Reason::Running, message),
+                    (True, Reason::Running, message),
+                    (False, Reason::Running, message),
                 ])
             }
             Self::Following { message } => {
                 let message = message.as_str();
                 conditions([
-                    (True, FOLLOWING, message),
-                    (False, FOLLOWING, message),
-                    (False, FOLLOWING, message),
+                    (True, Reason::Following, message),
+                    (False, Reason::Following, message),
+                    (False, Reason::Following, message),
                 ])
             }
             Self::Troubled { message } => {
                 let message = message.as_str();
                 conditions([
-                    (False, TROUBLED, message),
-                    (True, TROUBLED, message),
-                    (True, TROUBLED, message),
+                    (False, Reason::JobFailing, message),
+                    (True, Reason::JobFailing, message),
+                    (True, Reason::JobFailing, message),
                 ])
             }
             Self::Complete(report) => {
@@ -260,17 +260,17 @@ impl RunState {
                 }
                 let message = message.as_str();
                 conditions([
-                    (True, COMPLETE, message),
-                    (False, COMPLETE, message),
-                    (False, COMPLETE, message),
+                    (True, Reason::Complete, message),
+                    (False, Reason::Complete, message),
+                    (False, Reason::Complete, message),
                 ])
             }
             Self::Failed { message } => {
                 let message = message.as_str();
                 conditions([
-                    (False, FAILED, message),
-                    (False, FAILED, message),
-                    (True, FAILED, message),
+                    (False, Reason::Failed, message),
+                    (False, Reason::Failed, message),
+                    (True, Reason::Failed, message),
                 ])
             }
         }
@@ -279,10 +279,6 @@ impl RunState {
 
 const WAITING: &str = Reason::Waiting.word();
 const RUNNING: &str = Reason::Running.word();
-/// The reason of conditions while changes are saved as they happen.
-const FOLLOWING: &str = Reason::Following.word();
-/// The reason of conditions while a Job cannot work.
-const TROUBLED: &str = Reason::JobFailing.word();
 /// The phase of a backup or restore that is done.
 pub const COMPLETE: &str = Reason::Complete.word();
 /// The phase of one that has failed.
@@ -311,7 +307,7 @@ impl RunPlan {
 
     pub(super) fn wait(reason: Reason, message: String) -> Self {
         Self::state(RunState::Waiting {
-            reason: reason.word(),
+            reason,
             message,
             stuck: false,
         })
@@ -319,7 +315,7 @@ impl RunPlan {
 
     fn stuck(reason: Reason, message: String) -> Self {
         Self::state(RunState::Waiting {
-            reason: reason.word(),
+            reason,
             message,
             stuck: true,
         })

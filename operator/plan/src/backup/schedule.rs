@@ -121,7 +121,7 @@ impl SchedulePlan {
     #[must_use]
     pub fn degraded(self, reason: Reason, message: &str) -> Self {
         use ConditionStatus::{False, True};
-        let conditions = conditions([False, False, True].map(|status| (status, reason.word(), message)));
+        let conditions = conditions([False, False, True].map(|status| (status, reason, message)));
         Self { conditions, ..self }
     }
 }
@@ -250,7 +250,7 @@ fn forgotten(runs: &[RunSeen]) -> Vec<ScheduleStep> {
 
 /// Why nothing begins.
 struct Hindrance {
-    reason: &'static str,
+    reason: Reason,
     message: &'static str,
     /// Whether only an edit helps.
     stuck: bool,
@@ -260,23 +260,23 @@ fn hindrance(schedule: &Schedule, cluster: Option<ClusterSeen>) -> Option<Hindra
     let is = |reason, message, stuck| Some(Hindrance { reason, message, stuck });
     match cluster {
         None => is(
-            Reason::ClusterNotFound.word(),
+            Reason::ClusterNotFound,
             "there is no such RaftCluster in this namespace; declare it, or change spec.clusterRef",
             true,
         ),
         Some(_) if schedule.paused => is(
-            Reason::Paused.word(),
+            Reason::Paused,
             "spec.paused is true: no backup begins until it is false",
             false,
         ),
-        Some(cluster) if cluster.deleting => is(Reason::ClusterDeleting.word(), "the cluster is being deleted", false),
+        Some(cluster) if cluster.deleting => is(Reason::ClusterDeleting, "the cluster is being deleted", false),
         Some(cluster) if !cluster.bootstrapped => is(
-            Reason::NotBootstrapped.word(),
+            Reason::NotBootstrapped,
             "the cluster does not exist yet, or is being restored",
             false,
         ),
         Some(cluster) if cluster.stopped => is(
-            Reason::Hibernating.word(),
+            Reason::Hibernating,
             "spec.members of the cluster is 0: nothing changes that could be saved",
             false,
         ),
@@ -292,23 +292,17 @@ fn assess(schedule: &Schedule, runs: &[RunSeen], hindrance: Option<Hindrance>) -
         None => (False, "nothing is under way but what is always".to_owned()),
     };
     let progress = if under_way.is_some() {
-        Reason::Running.word()
+        Reason::Running
     } else {
-        Reason::Idle.word()
+        Reason::Idle
     };
     let failed = failure(schedule, runs);
     let (reason, message) = match (&failed, &hindrance, complete(runs, Work::Backup)) {
         (_, Some(hindrance), _) if hindrance.stuck => (hindrance.reason, hindrance.message.to_owned()),
         (Some((reason, message)), _, _) => (*reason, message.clone()),
         (None, Some(hindrance), _) => (hindrance.reason, hindrance.message.to_owned()),
-        (None, None, None) => (
-            Reason::NoBackup.word(),
-            "the first backup is not complete yet".to_owned(),
-        ),
-        (None, None, Some(saved)) => (
-            Reason::BackedUp.word(),
-            format!("{} is the newest full backup", saved.name),
-        ),
+        (None, None, None) => (Reason::NoBackup, "the first backup is not complete yet".to_owned()),
+        (None, None, Some(saved)) => (Reason::BackedUp, format!("{} is the newest full backup", saved.name)),
     };
     let is_stuck = failed.is_some() || hindrance.as_ref().is_some_and(|hindrance| hindrance.stuck);
     // A schedule that is paused, or whose cluster is stopped, is as declared.
@@ -326,7 +320,7 @@ fn assess(schedule: &Schedule, runs: &[RunSeen], hindrance: Option<Hindrance>) -
 }
 
 /// Why backups or tests fail: one cannot work now, or the last one that has ended did fail.
-fn failure(schedule: &Schedule, runs: &[RunSeen]) -> Option<(&'static str, String)> {
+fn failure(schedule: &Schedule, runs: &[RunSeen]) -> Option<(Reason, String)> {
     let mut in_use = Work::ALL.into_iter().filter(|work| is_used(schedule, *work));
     in_use.find_map(|work| failing(runs, work))
 }
@@ -342,11 +336,11 @@ fn is_used(schedule: &Schedule, work: Work) -> bool {
 }
 
 /// The same for one kind of work. A new try does not end a failure before it has succeeded.
-fn failing(runs: &[RunSeen], work: Work) -> Option<(&'static str, String)> {
+fn failing(runs: &[RunSeen], work: Work) -> Option<(Reason, String)> {
     let reason = match work {
-        Work::Backup => Reason::BackupFailed.word(),
-        Work::Follow => Reason::FollowFailed.word(),
-        Work::Restore | Work::RestoreTest => Reason::TestFailed.word(),
+        Work::Backup => Reason::BackupFailed,
+        Work::Follow => Reason::FollowFailed,
+        Work::Restore | Work::RestoreTest => Reason::TestFailed,
     };
     let last = sorted(runs, work).into_iter().find_map(|run| match &run.phase {
         RunPhase::Open { trouble: None } => None,

@@ -96,10 +96,7 @@ pub fn assess(
     }
     // The shards belong to the other layout.
     let foreign = obstacle.is_some_and(|obstacle| {
-        Reason::includes(
-            &[Reason::KeyspaceTaken, Reason::ClusterNotFound, Reason::TenantDiffers],
-            obstacle.reason,
-        )
+        [Reason::KeyspaceTaken, Reason::ClusterNotFound, Reason::TenantDiffers].contains(&obstacle.reason)
     });
     LayoutAssessment {
         conditions,
@@ -131,9 +128,14 @@ fn hindered(obstacle: &Obstacle) -> Vec<ConditionState> {
     };
     let (reason, message) = (obstacle.reason, &obstacle.message);
     conditions([
-        (ConditionKind::Ready, ConditionStatus::False, reason, message.clone()),
-        (ConditionKind::Progressing, progressing, reason, message.clone()),
-        (ConditionKind::Degraded, degraded, reason, message.clone()),
+        (
+            ConditionKind::Ready,
+            ConditionStatus::False,
+            reason.word(),
+            message.clone(),
+        ),
+        (ConditionKind::Progressing, progressing, reason.word(), message.clone()),
+        (ConditionKind::Degraded, degraded, reason.word(), message.clone()),
     ])
 }
 
@@ -149,7 +151,7 @@ fn hibernating(message: &str) -> Vec<ConditionState> {
 
 fn waiting(reason: Reason, message: String) -> Vec<ConditionState> {
     hindered(&Obstacle {
-        reason: reason.word(),
+        reason,
         message,
         stuck: false,
     })

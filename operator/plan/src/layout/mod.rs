@@ -114,7 +114,7 @@ impl LayoutStep {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Obstacle {
     /// One word for programs.
-    pub reason: &'static str,
+    pub reason: Reason,
     /// A sentence for people.
     pub message: String,
     /// Whether only a person can help.
@@ -141,11 +141,7 @@ impl LayoutPlan {
     fn obstacle(reason: Reason, message: String, stuck: bool) -> Self {
         Self {
             steps: Vec::new(),
-            obstacle: Some(Obstacle {
-                reason: reason.word(),
-                message,
-                stuck,
-            }),
+            obstacle: Some(Obstacle { reason, message, stuck }),
         }
     }
 }

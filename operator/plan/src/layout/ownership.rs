@@ -33,7 +33,7 @@ pub fn taken(layout: &str, claims: &[LayoutClaim]) -> Option<Obstacle> {
     };
     if let Some(elder) = elders().find(|elder| elder.keyspace == mine.keyspace) {
         return Some(Obstacle {
-            reason: Reason::KeyspaceTaken.word(),
+            reason: Reason::KeyspaceTaken,
             message: format!(
                 "keyspace {} has the older ShardLayout {elder} already; change {elder} instead, or name another keyspace here",
                 mine.keyspace,
@@ -44,7 +44,7 @@ pub fn taken(layout: &str, claims: &[LayoutClaim]) -> Option<Obstacle> {
     }
     let port = mine.port?;
     elders().find(|elder| elder.port == Some(port)).map(|elder| Obstacle {
-        reason: Reason::PortTaken.word(),
+        reason: Reason::PortTaken,
         message: format!(
             "spec.port {port} is the older ShardLayout {}'s already; write another port",
             elder.layout
@@ -134,7 +134,14 @@ mod tests {
         let reason = |layout| taken(layout, &claims).map(|obstacle| obstacle.reason);
         assert_eq!(
             ["a", "b", "c", "d", "e", "z"].map(reason),
-            [Some("KeyspaceTaken"), None, None, Some("PortTaken"), None, None]
+            [
+                Some(Reason::KeyspaceTaken),
+                None,
+                None,
+                Some(Reason::PortTaken),
+                None,
+                None
+            ]
         );
         assert_eq!(
             ports(&claims, &BTreeMap::new()),

@@ -36,7 +36,7 @@ impl World {
         let is_new = served.is_some() || self.pods.values().any(|pod| pod.hash != *declared);
         let is_refused = is_new && self.exceeds_quota(declared);
         let held = Held {
-            reason: Reason::PodRefused.word(),
+            reason: Reason::PodRefused,
             message: "no member is restarted: the quota needs limits".to_owned(),
             passes: false,
         };

@@ -30,7 +30,7 @@ pub(in crate::layout) async fn depart(
     keyspace: &str,
     action: &DepartureAction,
 ) -> Result<MigrationState, Error> {
-    let told = snapshot.admin.depart(snapshot.leader()?, keyspace, action).await;
+    let told = snapshot.admin.at(snapshot.leader()?).depart(keyspace, action).await;
     told.map_err(|source| Error::Node {
         doing: format!("migrate keyspace {keyspace}"),
         source,
@@ -58,7 +58,7 @@ impl MigrationCluster {
 
     pub(super) async fn read(&self, keyspace: &str) -> Option<MigrationState> {
         let leader = self.snapshot.leader().ok()?;
-        self.snapshot.admin.migration(leader, keyspace).await.ok()
+        self.snapshot.admin.at(leader).migration(keyspace).await.ok()
     }
 
     /// Unless it is gone, or being deleted.

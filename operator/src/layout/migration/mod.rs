@@ -8,6 +8,7 @@ mod queue;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use althing_admin::client::AdminError;
 use althing_admin::migration::{DepartureAction, SWITCH_SECONDS};
 use althing_admin::staging::{SWAP_PATH, SwapRequest};
 use althing_admin::tenants::{Order, OrderState, TenantPhase};
@@ -27,7 +28,6 @@ use kube::{Api, ResourceExt};
 
 pub(super) use self::cluster::{MigrationCluster, depart};
 pub(super) use self::queue::{MigrationQueue, open_migrations};
-use crate::admin::AdminError;
 use crate::apply::namespace_of;
 use crate::apply_status::Unseen;
 use crate::backup::job_state;
@@ -117,7 +117,7 @@ impl<'a> MigrationTurn<'a> {
             .is_some_and(althing_crds::EtcdMigrationSource::is_fenced);
         observed.may_lose_writes = raw.spec.from_etcd.as_ref().is_some_and(|etcd| !etcd.stops_writes());
         observed.is_in_place = is_in_place(&status);
-        let reports_writes = |reason: &str| reason == Reason::LaterWrites.word();
+        let reports_writes = |reason: &str| Reason::includes(&[Reason::LaterWrites], reason);
         observed.had_twin = observed.is_move && status.conditions.iter().any(|one| reports_writes(&one.reason));
         let jobs: Api<Job> = Api::namespaced(context.client.clone(), &namespace);
         let job = jobs
@@ -129,7 +129,7 @@ impl<'a> MigrationTurn<'a> {
             let (seen, written) = job_state(context, job, None, None).await?;
             (observed.job, status.later_writes) = (Some(seen), written.later_writes.or(status.later_writes));
             let mut conditions = status.conditions.iter();
-            let failure = conditions.find(|condition| condition.reason == Reason::JobFailing.word());
+            let failure = conditions.find(|condition| condition.reason == Reason::JobFailing);
             observed.last_failure = failure.map(|condition| condition.message.clone());
         }
         observed.later_writes = status.later_writes;
@@ -191,7 +191,7 @@ impl<'a> MigrationTurn<'a> {
         // One that is refused its keyspace must not move or fill another's.
         let status = layout.status.as_ref().filter(|status| status.refused_tenant.is_none());
         let ready = status.and_then(|status| status.conditions.iter().find(|condition| condition.type_ == "Ready"));
-        if let Some(closed) = ready.filter(|ready| ready.reason == Reason::Moved.word()) {
+        if let Some(closed) = ready.filter(|ready| ready.reason == Reason::Moved) {
             let message = format!("ShardLayout {name} says: {}", closed.message);
             return Err(state(Reason::Waiting, message, false));
         }
@@ -330,11 +330,8 @@ impl<'a> MigrationTurn<'a> {
         let (admin, leader) = (&target.snapshot.admin, target.snapshot.leader()?);
         match (step, source) {
             (MigrationStep::Swap(load), _) => admin
-                .post(
-                    leader,
-                    &SWAP_PATH.replace("{id}", &load.to_string()),
-                    &SwapRequest::default(),
-                )
+                .at(leader)
+                .post(&SWAP_PATH.replace("{id}", &load.to_string()), &SwapRequest::default())
                 .await
                 .map_err(failed)?,
             (MigrationStep::Redirect, Some(source)) => self.redirect(source, target),
@@ -346,12 +343,8 @@ impl<'a> MigrationTurn<'a> {
             }
             (MigrationStep::DeleteTwin, Some(source)) => {
                 if let Some((uid, _)) = self.observed.twin() {
-                    let deletion =
-                        source
-                            .snapshot
-                            .admin
-                            .delete_tenant(source.snapshot.leader()?, uid, TWIN_GRACE_SECONDS);
-                    deletion.await.map_err(failed)?;
+                    let leader = source.snapshot.admin.at(source.snapshot.leader()?);
+                    leader.delete_tenant(uid, TWIN_GRACE_SECONDS).await.map_err(failed)?;
                 }
             }
             (MigrationStep::SpendOrder, _) => {
@@ -361,7 +354,7 @@ impl<'a> MigrationTurn<'a> {
                     holder: self.observed.order.clone(),
                     state: OrderState::Failed,
                 };
-                admin.record_order(leader, &order).await.map_err(failed)?;
+                admin.at(leader).record_order(&order).await.map_err(failed)?;
             }
             _ => {
                 let Some(cluster) = target.raw() else {
@@ -395,7 +388,8 @@ impl<'a> MigrationTurn<'a> {
                         return Ok(Some(state(Reason::Waiting, message, false)));
                     }
                     admin
-                        .request_switch(leader, keyspace, port.flatten())
+                        .at(leader)
+                        .request_switch(keyspace, port.flatten())
                         .await
                         .map_err(failed)?;
                     if let Some(source) = source {
@@ -524,13 +518,11 @@ impl<'a> MigrationTurn<'a> {
             Some(MigrationPhase::Complete) if awaits_job => WHILE_WAITING,
             Some(MigrationPhase::Complete | MigrationPhase::Failed) => RARELY,
             _ if plan.state.reason == Reason::SourceInUse => WHILE_COPYING / 2,
-            Some(MigrationPhase::Switching)
-                if plan.state.stuck || plan.state.reason == Reason::SourceUnreachable.word() =>
-            {
+            Some(MigrationPhase::Switching) if plan.state.stuck || plan.state.reason == Reason::SourceUnreachable => {
                 WHILE_COPYING
             }
             _ if plan.state.stuck
-                || Reason::includes(&[Reason::AwaitingSwitch, Reason::AnotherMigration], plan.state.reason) =>
+                || [Reason::AwaitingSwitch, Reason::AnotherMigration].contains(&plan.state.reason) =>
             {
                 WHILE_WAITING
             }

@@ -1,11 +1,11 @@
 //! What admin ports say of a keyspace: its shards, and which revision there was at a time. An etcd has no such port.
 
-use super::connect::{CONNECT_TIMEOUT, Members, url};
+use super::connect::{Members, url};
 use super::in_turn;
 use super::routes::Shard;
 use crate::error::Error;
 use crate::store::marks::Marks;
-use althing_admin::http::{describe, read_body};
+use althing_admin::client::{AdminConnector, AdminError, AdminTimeouts};
 use althing_admin::retention::{RevisionAnswer, RevisionQuery};
 use althing_admin::text::read_key;
 use althing_admin::{KeyspaceList, Partitioning, Problem, RevisionSource, ShardInfo, paths};
@@ -15,12 +15,10 @@ use std::time::Duration;
 
 /// Time limit for an answer, which members have in memory.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Largest answer in bytes: a shard has some hundred, and a cluster at most 16384 shards.
-const ANSWER_MAX: usize = 16 << 20;
 
 /// The admin ports of members.
 pub(super) struct Admins {
-    http: reqwest::Client,
+    connector: AdminConnector,
     urls: Vec<String>,
     keyspace: String,
 }
@@ -28,14 +26,11 @@ pub(super) struct Admins {
 impl Admins {
     /// Those that the command line names.
     pub(super) fn of(members: &Members) -> Result<Self, Error> {
-        let tls = members.admin_tls()?;
-        let client = althing_admin::http::direct()
-            .connect_timeout(CONNECT_TIMEOUT)
-            .timeout(ANSWER_TIMEOUT)
-            // The port has few places.
-            .pool_max_idle_per_host(0);
+// The port has few places.
+let mut connector = members.admin_tls()?.admin_connector(|builder| builder.pool_max_idle_per_host(0))?;
+connector.timeouts = AdminTimeouts::all(ANSWER_TIMEOUT);
         Ok(Self {
-            http: tls.http_client(client)?,
+connector,
             urls: members.admin.iter().map(|address| url(address)).collect(),
             keyspace: members.keyspace().to_owned(),
         })
@@ -67,22 +62,20 @@ impl Admins {
         let mut causes = Vec::new();
         let mut calls = Vec::new();
         for url in &self.urls {
-            calls.push(async move { (url, self.get(&format!("{}{path}", url.trim_end_matches('/'))).await) });
+            calls.push(async move { (url, self.connector.at(url).read(path).await) });
         }
         let mut answers = in_turn(calls.into_iter());
         while let Some((url, answer)) = answers.next().await {
             match answer {
-                Ok(answer) => return Ok(answer),
-                Err(cause) => causes.push(format!("{url}: {cause}")),
+                Ok(answer) => return Ok(answer.into()),
+Err(AdminError::Refused { problem, .. }) => return Err(problem.message),
+Err(AdminError::Status { .. }) => return Err("--admin names another port".to_owned()),
+Err(AdminError::Silent { why, .. }) => causes.push(format!("{url}: {why}")),
             }
         }
         Err(causes.join("\n  "))
     }
 
-    async fn get(&self, url: &str) -> Result<Bytes, String> {
-        let response = self.http.get(url).send().await.map_err(describe)?;
-        read_body(response, ANSWER_MAX).await.map(Bytes::from)
-    }
 }
 
 fn shard(info: &ShardInfo, source: RevisionSource) -> Option<Shard> {

@@ -16,7 +16,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 /// The keyspace of clients that name none.
 const DEFAULT_KEYSPACE: &str = "default";
 /// Time limit for connecting: short, because there are other members to ask.
-pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A member that is gone without closing its connection is noticed after these two. An etcd ends connections that ask more
 /// often than every 5 s.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);

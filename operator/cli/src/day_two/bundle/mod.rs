@@ -22,9 +22,10 @@ use serde_json::{Value, json};
 
 use self::archive::{Entry, pack};
 use super::args::SupportBundle;
-use super::members::{Members, Purpose, exchange};
+use super::members::{Members, Purpose};
 use crate::error::Error;
 use crate::kubernetes::Kubernetes;
+use crate::kv::cause;
 use crate::local::files;
 use crate::show::print;
 use crate::ui::spinner;
@@ -32,6 +33,8 @@ use crate::view::shards::size;
 
 /// How long an answer of the API server may take. Logs come from the nodes.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// The largest answer of the API server.
+const ANSWER_MAX: usize = 64 << 20;
 /// The newest lines of a log that are read: some minutes of a busy member, and days of an idle one.
 const LOG_LINES: usize = 5_000;
 /// The most bytes of a log. It is several times what so many lines usually have, because the newest ones would be cut off.
@@ -132,7 +135,14 @@ fn logs(pod: &Value) -> Vec<Log> {
 async fn get(client: &Client, path: &str) -> Result<Bytes, String> {
     let request = Request::get(path).body(Body::empty());
     let request = request.map_err(|error| error.to_string())?;
-    let (status, body) = exchange(client, request, READ_TIMEOUT).await?;
+    let exchange = async {
+        let answer = client.send(request).await.map_err(|error| cause(&error))?;
+        let status = answer.status();
+        let body = axum::body::to_bytes(axum::body::Body::new(answer.into_body()), ANSWER_MAX).await;
+        Ok::<_, String>((status, body.map_err(|error| cause(&error))?))
+    };
+    let answer = tokio::time::timeout(READ_TIMEOUT, exchange).await;
+    let (status, body) = answer.map_err(|_| format!("it takes longer than {READ_TIMEOUT:?} to answer"))??;
     if status.is_success() {
         return Ok(body);
     }
@@ -233,12 +243,12 @@ impl Bundle {
             self.problems.push(format!("members/{name}: {why}"));
         }
         for member in &members.reached {
-            let pages = join_all(PAGES.iter().map(|(path, _)| member.read(path))).await;
+            let pages = join_all(PAGES.iter().map(|(path, _)| member.admin.read(path))).await;
             for ((_, file), page) in PAGES.iter().zip(pages) {
                 let file = format!("members/{}/{file}", member.name);
                 match page {
                     Ok(content) => self.add(file, &content),
-                    Err(why) => self.problems.push(format!("{file}: {why}")),
+                    Err(error) => self.problems.push(format!("{file}: {}", error.cause())),
                 }
             }
         }
