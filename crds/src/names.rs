@@ -17,8 +17,7 @@ pub const ASSIGNED_PORTS: std::ops::RangeInclusive<u16> = 12000..=13999;
 /// The longest name of a cluster or layout. It leaves room for `data-`, `-<ordinal>` and a controller's suffixes in the
 /// 63 characters of a DNS label.
 pub const MAX_NAME_LENGTH: usize = 40;
-/// The keyspace that every cluster has.
-pub const DEFAULT_KEYSPACE: &str = "default";
+pub use althing_admin::DEFAULT_KEYSPACE;
 /// The label that separates a cluster's services.
 pub const LABEL_SERVICE: &str = "althing.dev/service";
 /// The value of [`LABEL_SERVICE`] on the headless service of a cluster's members, which ServiceMonitors select.

@@ -51,6 +51,10 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "althing-transfer",
+        &["althing-admin", "althing-backup", "althing-proto"],
+    ),
+    (
         "althing-api",
         &[
             "althing-bolt",
@@ -114,6 +118,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "althing-insight",
             "althing-proto",
             "althing-backup",
+            "althing-transfer",
         ],
     ),
     ("althing-start", &[]),

@@ -26,6 +26,7 @@ pub mod retention;
 pub mod staging;
 pub mod tenants;
 pub mod text;
+pub mod transfer;
 pub mod volume;
 pub mod withdrawal;
 
@@ -39,6 +40,9 @@ pub use layout::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
+
+/// The keyspace that every cluster has.
+pub const DEFAULT_KEYSPACE: &str = "default";
 
 /// Paths, defined once for the server, the client and the OpenAPI document.
 pub mod paths {

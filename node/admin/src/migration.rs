@@ -11,13 +11,17 @@
 //! Whoever finds a prepared load asks the source to [`DepartureAction::Thaw`]. The response says whether to swap or to release it.
 //! If the source is lost, a person may swap the load in. So a source that returns much later stays closed until it is told the
 //! [`Departure::outcome`]. No mover thaws it by itself, because a third cluster may serve the tenant from a backup.
+//! [`Departure::next_step`] decides, for a mover and the operator alike.
 //!
 //! An etcd decides nothing. So its load is prepared before the fence is raised, and aborted before that is lifted.
 //!
 //! The leader of the meta group serves these paths. Each call may be repeated, and responds with the [`MigrationState`].
 
+mod switch;
+
+pub use self::switch::{LoadEvidence, LoadOutcome, SwitchStep};
 use crate::KeyspaceRequest;
-use crate::tenants::{Order, TenantInfo, TenantPhase, parse_state_id};
+use crate::tenants::{Order, TenantInfo};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -82,68 +86,6 @@ pub struct Departure {
     /// Whether its freeze has outlasted a loss of the source, and so does not expire.
     #[serde(default)]
     pub is_in_doubt: bool,
-}
-
-impl Departure {
-    /// Whether the target may have swapped the load in, passed the tenant on, and forgotten it.
-    #[must_use]
-    pub fn may_have_moved_on(&self, target: &MigrationState) -> bool {
-        self.is_in_doubt && parse_state_id(&self.to).is_some_and(|(_, load)| load <= target.highest_forgotten)
-    }
-
-    /// What has become of its load, given a state of the target that was read after this. `None` for another cluster's state.
-    #[must_use]
-    pub fn outcome(&self, target: &MigrationState) -> Option<LoadOutcome> {
-        let (_, load) = parse_state_id(&self.to).filter(|(cluster, _)| *cluster == target.cluster)?;
-        let present = target.tenant.iter().map(|tenant| (&tenant.uid, tenant.keyspace_id));
-        let moved_on = target.departure.iter().map(|next| (&next.uid, next.keyspace_id));
-        let mut keyspaces = present.chain(moved_on);
-        let arrived_as = keyspaces.find_map(|(uid, id)| (*uid == self.uid && id >= load).then_some(id));
-        // A tenant that has moved on looks deleted too.
-        let kept = target.tenant.as_ref().filter(|_| target.departure.is_none());
-        Some(match (arrived_as, kept.map(|tenant| tenant.phase)) {
-            (None, _) if target.load.as_ref().is_some_and(|present| present.id == load) => LoadOutcome::UnderWay,
-            (None, _) if self.may_have_moved_on(target) => LoadOutcome::Forgotten,
-            (None, _) => LoadOutcome::Dropped,
-            (Some(_), Some(TenantPhase::Dropping)) => LoadOutcome::Purging,
-            (Some(id), _) if id != load => LoadOutcome::Replaced,
-            (Some(_), Some(TenantPhase::Deleted)) => LoadOutcome::Deleted,
-            (Some(_), _) => LoadOutcome::Arrived,
-        })
-    }
-
-    /// What to tell the source. `None` while the load is under way, and if a person has to decide.
-    #[must_use]
-    pub fn action_after(&self, outcome: LoadOutcome) -> Option<DepartureAction> {
-        use LoadOutcome::{Arrived, Deleted, Dropped, Purging, Replaced};
-        match (self.phase, outcome) {
-            (DeparturePhase::Frozen, Dropped) => Some(DepartureAction::Thaw(self.operation)),
-            (DeparturePhase::Frozen, Arrived) => Some(DepartureAction::HandOver(self.operation)),
-            (DeparturePhase::HandedOver, Arrived | Replaced | Deleted | Purging) => {
-                Some(DepartureAction::Confirm(self.operation))
-            }
-            _ => None,
-        }
-    }
-}
-
-/// What the target knows of the load of a [`Departure`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LoadOutcome {
-    /// It may still be swapped in.
-    UnderWay,
-    /// There is no trace of it.
-    Dropped,
-    /// There is no trace of it, but the tenant [may have moved on](Departure::may_have_moved_on).
-    Forgotten,
-    /// It was swapped in. The tenant may have moved on since.
-    Arrived,
-    /// The tenant has a later keyspace there, which may be an older backup.
-    Replaced,
-    /// It was swapped in and deleted, and can be brought back.
-    Deleted,
-    /// The tenant's keys are being removed there.
-    Purging,
 }
 
 /// How far a [`Departure`] is.
@@ -260,119 +202,4 @@ pub struct SwitchRequest {
     /// The tenant's port at the target; absent: the one that it has.
     #[serde(default)]
     pub port: Option<u16>,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::DepartureAction::{Confirm, HandOver, Thaw};
-    use super::DeparturePhase::{Frozen, HandedOver, Moved};
-    use super::*;
-
-    fn settlement(departure: &Departure, target: &MigrationState) -> Option<DepartureAction> {
-        departure.action_after(departure.outcome(target)?)
-    }
-
-    #[test]
-    fn a_source_thaws_only_if_its_target_has_neither_the_load_nor_the_tenant() {
-        for (phase, cluster, load, tenant, action) in [
-            (Frozen, "00000000000000b2", None, None, Some(Thaw(9))),
-            (Frozen, "00000000000000b2", Some(6), Some(("other", 5)), Some(Thaw(9))),
-            (Frozen, "00000000000000b2", Some(5), None, None),
-            (Frozen, "00000000000000c3", None, None, None),
-            (Frozen, "00000000000000b2", None, Some(("u", 5)), Some(HandOver(9))),
-            (Frozen, "00000000000000b2", None, Some(("u", 6)), None),
-            (HandedOver, "00000000000000b2", Some(5), Some(("u", 4)), None),
-            (HandedOver, "00000000000000b2", None, Some(("u", 6)), Some(Confirm(9))),
-            (Moved, "00000000000000b2", None, Some(("u", 5)), None),
-        ] {
-            let departure = Departure {
-                uid: "u".to_owned(),
-                to: "00000000000000b2-5".to_owned(),
-                operation: 9,
-                phase,
-                ..Departure::default()
-            };
-            let target = MigrationState {
-                cluster: cluster.to_owned(),
-                load: load.map(|id| IncomingLoad {
-                    id,
-                    ..IncomingLoad::default()
-                }),
-                tenant: tenant.map(|(uid, keyspace_id)| TenantInfo {
-                    uid: uid.to_owned(),
-                    keyspace_id,
-                    ..TenantInfo::default()
-                }),
-                ..MigrationState::default()
-            };
-            assert_eq!(settlement(&departure, &target), action, "{phase:?} {target:?}");
-            let moved_on = MigrationState {
-                departure: tenant.map(|(uid, keyspace_id)| Departure {
-                    uid: uid.to_owned(),
-                    keyspace_id,
-                    ..Departure::default()
-                }),
-                tenant: None,
-                ..target
-            };
-            assert_eq!(settlement(&departure, &moved_on), action, "{phase:?} {moved_on:?}");
-        }
-    }
-
-    #[test]
-    fn a_frozen_source_keeps_its_keys_if_its_copy_is_deleted() {
-        let departure = |keyspace_id| Departure {
-            uid: "u".to_owned(),
-            to: "00000000000000b2-5".to_owned(),
-            operation: 9,
-            keyspace_id,
-            ..Departure::default()
-        };
-        for (phase, gone) in [
-            (TenantPhase::Deleted, LoadOutcome::Deleted),
-            (TenantPhase::Dropping, LoadOutcome::Purging),
-        ] {
-            for (next, outcome, action) in [
-                (None, gone, None),
-                (Some(departure(5)), LoadOutcome::Arrived, Some(HandOver(9))),
-            ] {
-                let target = MigrationState {
-                    cluster: "00000000000000b2".to_owned(),
-                    tenant: Some(TenantInfo {
-                        uid: "u".to_owned(),
-                        keyspace_id: 5,
-                        phase,
-                        ..TenantInfo::default()
-                    }),
-                    departure: next,
-                    ..MigrationState::default()
-                };
-                assert_eq!(departure(2).outcome(&target), Some(outcome));
-                assert_eq!(settlement(&departure(2), &target), action, "{target:?}");
-            }
-        }
-    }
-
-    #[test]
-    fn a_source_in_doubt_stays_closed_if_its_target_may_have_passed_the_tenant_on() {
-        for (is_in_doubt, highest_forgotten, action) in [
-            (true, 4, Some(Thaw(9))),
-            (true, 5, None),
-            (true, 6, None),
-            (false, 5, Some(Thaw(9))),
-        ] {
-            let departure = Departure {
-                to: "00000000000000b2-5".to_owned(),
-                operation: 9,
-                is_in_doubt,
-                ..Departure::default()
-            };
-            let target = MigrationState {
-                cluster: "00000000000000b2".to_owned(),
-                highest_forgotten,
-                ..MigrationState::default()
-            };
-            assert_eq!(settlement(&departure, &target), action, "{departure:?} {target:?}");
-        }
-    }
 }

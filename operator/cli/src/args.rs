@@ -122,7 +122,7 @@ pub(crate) enum Command {
     // What is done with a whole keyspace.
     #[cfg(feature = "backup")]
     #[command(flatten)]
-    Data(Box<crate::backup::args::Data>),
+    Data(Box<crate::transfer::args::Data>),
     /// Stop the supervisor of this machine's clusters; their data stays
     Down,
     /// Print a completion script for a shell

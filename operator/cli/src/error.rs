@@ -250,11 +250,8 @@ pub(crate) enum Error {
     #[error("no member of {0} runs\n  `althing why {0}` says why")]
     NoMember(String),
     /// No member accepts a connection.
-    #[error("no connection\n  {}\n  `althing get -A` says which clusters run here", causes.join("\n  "))]
-    Unreachable {
-        /// The error of each address.
-        causes: Vec<String>,
-    },
+    #[error("{0}\n  `althing get -A` says which clusters run here")]
+    Unreachable(#[from] althing_proto::connect::Unreachable),
     /// A member refused a request for keys.
     #[error("{message}{hint}")]
     Refused {
@@ -287,10 +284,14 @@ pub(crate) enum Error {
         /// The most clusters of one supervisor.
         max: usize,
     },
-    /// A backup, restore, import or export has failed.
+    /// Backups cannot be listed, or an export has failed.
     #[cfg(feature = "backup")]
     #[error(transparent)]
     Backup(#[from] althing_backup::BackupError),
+    /// A transfer has failed.
+    #[cfg(feature = "backup")]
+    #[error(transparent)]
+    Transfer(#[from] althing_transfer::TransferError),
     /// It was not told enough, or has found something wrong.
     #[cfg(feature = "backup")]
     #[error("{0}")]

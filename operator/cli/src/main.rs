@@ -24,8 +24,6 @@ macro_rules! eprintln {
 }
 
 mod args;
-#[cfg(feature = "backup")]
-mod backup;
 mod connect;
 mod connection;
 #[cfg(feature = "kubernetes")]
@@ -41,6 +39,8 @@ mod schema;
 mod show;
 mod sql;
 mod target;
+#[cfg(feature = "backup")]
+mod transfer;
 mod ui;
 mod view;
 

@@ -149,7 +149,7 @@ async fn dispatch(cli: Cli, plugin: bool) -> Result<(), Error> {
             ));
         }
         #[cfg(feature = "backup")]
-        Command::Data(data) => return crate::backup::run(*data, &place, plugin).await,
+        Command::Data(data) => return crate::transfer::run(*data, &place, plugin).await,
         Command::Kv(args) if !args.endpoint.is_empty() => {
             let server = kv::Server::at(args.endpoint).with(args.credentials);
             return kv::run(&server, args.output, args.action).await;

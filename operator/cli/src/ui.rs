@@ -24,10 +24,10 @@ pub(crate) struct Ui {
 }
 
 /// The interval of a spinner's steps.
-const TURN: Duration = Duration::from_millis(100);
+pub(crate) const TURN: Duration = Duration::from_millis(100);
 
 /// A line on standard error that turns while something is under way, if that is a terminal.
-#[cfg(any(feature = "kubernetes", feature = "backup"))]
+#[cfg(feature = "kubernetes")]
 pub(crate) fn spinner() -> ProgressBar {
     let bar = ProgressBar::new_spinner();
     bar.enable_steady_tick(TURN);

@@ -1,7 +1,9 @@
 //! Plans one `KeyspaceMigration`. Its order in the target cluster says whether it has switched, so the status may be lost at any time.
 
-use althing_admin::migration::{DeparturePhase, IncomingLoad, LoadOutcome, MigrationState, MoverPhase};
-use althing_admin::tenants::{OrderState, TenantPhase, parse_state_id, state_id};
+use althing_admin::migration::{
+    DepartureAction, DeparturePhase, IncomingLoad, LoadEvidence, MigrationState, MoverPhase, SwitchStep,
+};
+use althing_admin::tenants::{OrderState, TenantPhase};
 use althing_crds::MigrationPhase;
 
 use crate::backup::run::JobSeen;
@@ -219,29 +221,22 @@ impl MigrationObserved {
         (served.phase == TenantPhase::Live && !has_left).then_some((&kept.uid, kept.phase))
     }
 
-    /// The plan once its order is done. A move ends only when the source can serve the tenant no more.
-    ///
-    /// The order proves the swap. So unlike `Departure::settlement`, this holds after a rollback or a purge at the target too.
-    fn arrived(&self, target: &MigrationState) -> MigrationPlan {
-        let has_arrived = |to: &str| {
-            parse_state_id(to).is_some_and(|(cluster, id)| {
-                cluster == target.cluster && target.load.as_ref().is_none_or(|load| load.id != id)
-            })
-        };
+    fn switch_step(&self, target: &MigrationState, evidence: LoadEvidence) -> SwitchStep {
         let departure = self.source.as_ref().and_then(|source| source.departure.as_ref());
-        let departure = departure.filter(|departure| has_arrived(&departure.to));
+        departure.map_or(SwitchStep::Idle, |departure| departure.next_step(target, evidence))
+    }
+
+    /// The plan once its order is done. A move ends only when the source can serve the tenant no more.
+    fn arrived(&self, target: &MigrationState) -> MigrationPlan {
         let is_kept = self.twin().is_some_and(|(_, phase)| phase == TenantPhase::Live);
-        let outcome = departure.and_then(|departure| departure.outcome(target));
-        let step = match departure.map(|departure| (departure.phase, departure.operation)) {
+        let step = match self.switch_step(target, LoadEvidence::Swapped) {
             // A later migration may have brought the tenant back.
             _ if self.is_layout_at_source && target.departure.is_none() && target.tenant.is_some() => {
                 MigrationStep::Redirect
             }
-            Some((DeparturePhase::HandedOver, operation)) => MigrationStep::Confirm(operation),
-            Some((DeparturePhase::Frozen, operation)) if is_kept || outcome == Some(LoadOutcome::Arrived) => {
-                MigrationStep::HandOver(operation)
-            }
-            Some((DeparturePhase::Frozen, _)) if !self.deleting => {
+            SwitchStep::TellSource(DepartureAction::Confirm(operation)) => MigrationStep::Confirm(operation),
+            SwitchStep::TellSource(DepartureAction::HandOver(operation)) => MigrationStep::HandOver(operation),
+            SwitchStep::NeedsPerson if !self.deleting => {
                 let message = format!(
                     "the target has had the tenant, and serves it no more, so the source keeps its keys, and keeps it closed; see \"If the source keeps the tenant closed\" in {MANUAL}"
                 );
@@ -255,7 +250,11 @@ impl MigrationObserved {
                     state(Reason::SourceUnreachable, message, false),
                 );
             }
-            _ => return self.completed(),
+            SwitchStep::Idle
+            | SwitchStep::Swap(_)
+            | SwitchStep::TellSource(_)
+            | SwitchStep::ThawIfUnrivalled(_)
+            | SwitchStep::NeedsPerson => return self.completed(),
         };
         MigrationPlan {
             step: Some(step),
@@ -287,8 +286,6 @@ impl MigrationObserved {
             };
             return MigrationPlan::new(None, self.obstacle.clone().unwrap_or_else(silent));
         };
-        let departure = self.source.as_ref().and_then(|source| source.departure.as_ref());
-        let handed = departure.filter(|departure| departure.phase == DeparturePhase::HandedOver);
         match self.outcome() {
             Some(OrderState::Done) => return self.arrived(target),
             None if self.is_repeated && self.is_move => {
@@ -314,7 +311,7 @@ impl MigrationObserved {
             }
         }
         if let Some(load) = self.load().filter(|load| load.note.is_some()) {
-            let step = if handed.is_some_and(|handed| handed.to == state_id(&target.cluster, load.id)) {
+            let step = if self.switch_step(target, LoadEvidence::None) == SwitchStep::Swap(load.id) {
                 MigrationStep::Swap(load.id)
             } else if self.deleting {
                 MigrationStep::Undo
@@ -407,6 +404,7 @@ impl MigrationObserved {
 mod tests {
     use super::MigrationStep::*;
     use super::*;
+    use althing_admin::tenants::state_id;
     use serde_json::{Value, from_value, json};
 
     const TARGET: &str = "00000000000000b2";

@@ -806,14 +806,13 @@ fn a_layout_is_ready_while_its_shards_change_between_their_bounds() {
 }
 
 #[test]
-fn bounds_are_set_and_removed_but_never_sent_to_a_leader_that_would_ignore_them() {
+fn bounds_are_set_and_removed() {
     for (spec, present, says) in [
         (json!({"maxShards": 8}), Some(1), "asks for 1 to 8 shards"),
         (json!({}), Some(8), "fixes the number of shards at 1"),
-        (json!({"maxShards": 8}), None, "version without spec.maxShards"),
     ] {
         let planned = plan(&layout(spec), &floating(present, vec![]));
-        assert_eq!(planned.steps.is_empty(), present.is_none());
+        assert!(!planned.steps.is_empty());
         assert!(format!("{planned:?}").contains(says), "{planned:?}");
     }
 }

@@ -193,7 +193,7 @@ struct Releases {
 impl Releases {
     /// The release with which members start now.
     fn next(&mut self) -> u64 {
-        let version = |release: u64| format!("0.{release}.0");
+        let version = |release: u64| format!("0.{release}.1");
         let program = |release: &u64| Program {
             version: version(*release),
             oldest_reader: Some(version(self.readers[*release as usize])),

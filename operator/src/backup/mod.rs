@@ -537,8 +537,8 @@ fn status(
         | RunState::Failed { .. } => None,
     };
     let phase = state.word();
-    let written = &world.written;
-    let time = |seconds: Option<i64>| Timestamp::from_second(seconds?).ok().map(Time);
+    let written = &world.written.report;
+    let time = |seconds: Option<u64>| Timestamp::from_second(seconds?.cast_signed()).ok().map(Time);
     BackupRunStatus {
         observed_generation: generation,
         conditions: conditions(&old.conditions, &state.conditions(), generation, &now),
@@ -556,7 +556,7 @@ fn status(
         // Kubernetes deletes the pod of a Job that has failed.
         history: written.history.clone().or_else(|| old.history.clone()),
         conflict: written.conflict.clone(),
-        keyspace_ids: written.keyspace_ids.clone(),
+        keyspace_ids: written.keyspace_ids.iter().copied().map(i64::from).collect(),
         changes: report.and_then(|report| report.changes),
         bytes: report.and_then(|report| report.bytes),
     }

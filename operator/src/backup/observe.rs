@@ -1,11 +1,11 @@
 //! Observes what a backup or restore needs: its cluster, its Job, and for restores the shard map.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use althing_admin::client::AdminConnector;
 use althing_admin::tenants::TenantList;
+use althing_admin::transfer::TransferReport;
 use althing_crds::{RaftCluster, RaftRestore};
 use althing_plan::backup::run::{COMPLETE, JobSeen, Report, RunObserved, Wanted, Work};
 use althing_plan::layout::Seen;
@@ -15,7 +15,6 @@ use k8s_openapi::api::core::v1::{ContainerState, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::ListParams;
 use kube::{Api, Resource, ResourceExt};
-use serde::Deserialize;
 
 use super::Run;
 use super::job::{CONTAINER, STATUS_PORT};
@@ -46,53 +45,20 @@ pub(super) struct ObservedRun {
     /// Whether another installation of the operator owns the cluster.
     pub(super) anothers: bool,
     /// What the program has reported.
-    pub(super) written: Written,
+    pub(super) written: JobOutput,
     /// Read with the shard map.
     pub(super) tenants: Option<TenantList>,
     /// Whether it was declared before a restore of its whole cluster ended.
     pub(super) predates_restore: bool,
 }
 
-/// What the program writes when it has done its work, and what a follower serves meanwhile.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub(crate) struct Written {
-    /// Of a migration from etcd.
-    pub(crate) later_writes: Option<i64>,
-    /// Of a backup. A restored keyspace goes on from a later one than that of its keys.
-    pub(super) revision: Option<i64>,
-    /// Of a restore.
-    restored: Option<i64>,
-    changes: Option<i64>,
-    bytes: Option<i64>,
-    users_missing: bool,
-    pub(super) keyspace_ids: Vec<i64>,
-    /// In their place, if they are many.
-    packed_keyspace_ids: String,
-    /// The restorable window, in seconds since 1970.
-    pub(super) from: Option<i64>,
-    pub(super) until: Option<i64>,
-    pub(super) history: Option<String>,
-    pub(super) conflict: Option<String>,
-    /// Why the program has failed, for one keyspace or for all.
-    failure: Option<String>,
-    /// Whether another try would fail alike.
-    #[serde(rename = "final")]
-    is_final: bool,
-    /// Of a follower, by the ids of keyspaces.
-    pub(super) keyspaces: BTreeMap<u32, KeyspaceProgress>,
+/// What the program of a Job has said.
+#[derive(Default)]
+pub(crate) struct JobOutput {
+    /// JobOutput when it has done its work; a follower serves it meanwhile.
+    pub(crate) report: TransferReport,
     /// The program has ended for good, and its Job has not.
-    #[serde(skip)]
     pub(super) outlives_program: bool,
-}
-
-/// Times are in seconds since 1970.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(super) struct KeyspaceProgress {
-    pub(super) from: Option<i64>,
-    pub(super) until: Option<i64>,
-    pub(super) failure: Option<String>,
 }
 
 /// The name of the object's Job.
@@ -193,7 +159,7 @@ fn predates_restore<K: Run>(restores: &[RaftRestore], raw: &K, cluster: &RaftClu
 }
 
 /// Asks a follower how far it is. A NetworkPolicy may prevent that, and it saves all the same.
-async fn progress(admin: &AdminConnector, pods: &[Pod]) -> Option<Written> {
+async fn progress(admin: &AdminConnector, pods: &[Pod]) -> Option<TransferReport> {
     let mut statuses = pods.iter().filter_map(|pod| pod.status.as_ref());
     let running = statuses.find(|status| status.phase.as_deref() == Some("Running"))?;
     let address = SocketAddr::new(running.pod_ip.as_ref()?.parse().ok()?, STATUS_PORT);
@@ -206,7 +172,7 @@ pub(super) async fn job<K: Run>(
     admin: &AdminConnector,
     namespace: &str,
     raw: &K,
-) -> Result<(JobSeen, Written), Error> {
+) -> Result<(JobSeen, JobOutput), Error> {
     let name = job_name(raw);
     let jobs: Api<Job> = Api::namespaced(context.client.clone(), namespace);
     let job = jobs.get_opt(&name).await;
@@ -214,7 +180,7 @@ pub(super) async fn job<K: Run>(
     let uid = raw.uid();
     let is_ours = |job: &Job| has_owner(job.owner_references(), uid.as_deref());
     let Some(job) = job.filter(is_ours) else {
-        return Ok((JobSeen::Absent, Written::default()));
+        return Ok((JobSeen::Absent, JobOutput::default()));
     };
     job_state(
         context,
@@ -231,13 +197,13 @@ pub(crate) async fn job_state(
     job: &Job,
     follower: Option<&AdminConnector>,
     last_trouble: Option<String>,
-) -> Result<(JobSeen, Written), Error> {
+) -> Result<(JobSeen, JobOutput), Error> {
     let (namespace, name) = (&namespace_of(job), job.name_any());
     let is_ready = job.status.as_ref().and_then(|status| status.ready).unwrap_or_default() > 0;
     let end = end(job);
     let works = is_ready && end.is_none();
     if works && follower.is_none() {
-        return Ok((JobSeen::Running { trouble: None }, Written::default()));
+        return Ok((JobSeen::Running { trouble: None }, JobOutput::default()));
     }
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), namespace);
     let selected = ListParams::default().labels(&format!("batch.kubernetes.io/job-name={name}"));
@@ -250,20 +216,26 @@ pub(crate) async fn job_state(
             .all(|owner| Some(&owner.uid) == job.metadata.uid.as_ref())
     });
     if let Some(admin) = follower.filter(|_| works) {
-        let mut written = progress(admin, &pods).await.unwrap_or_default();
-        let trouble = written.failure.take();
-        return Ok((JobSeen::Running { trouble }, written));
+        let report = progress(admin, &pods).await.unwrap_or_default();
+        let trouble = report.failure.clone();
+        return Ok((
+            JobSeen::Running { trouble },
+            JobOutput {
+                report,
+                outlives_program: false,
+            },
+        ));
     }
     let said = last_words(&pods);
-    let mut written = parse(said.as_deref());
-    let said = written.failure.take().or_else(|| said.as_deref().map(last_error));
+    let written = parse(said.as_deref());
+    let said = written.failure.clone().or_else(|| said.as_deref().map(last_error));
     let is_held_by_sidecar = end.is_none() && follower.is_none() && pods.iter().any(outlives_program);
-    written.outlives_program = is_held_by_sidecar || (end.is_none() && written.is_final);
+    let has_ended = is_held_by_sidecar || (end.is_none() && written.is_final == Some(true));
     let seen = match end {
         None if is_held_by_sidecar && has_succeeded(&pods) => JobSeen::Succeeded(report(&written)),
         // Kubernetes completes the Job a moment later. The last words are the report, and no trouble.
         None if has_succeeded(&pods) => JobSeen::Running { trouble: None },
-        None if written.outlives_program => JobSeen::Failed {
+        None if has_ended => JobSeen::Failed {
             message: said.unwrap_or_default(),
         },
         None => {
@@ -281,7 +253,13 @@ pub(crate) async fn job_state(
             message: said.or(last_trouble).unwrap_or(why),
         },
     };
-    Ok((seen, written))
+    Ok((
+        seen,
+        JobOutput {
+            report: written,
+            outlives_program: has_ended,
+        },
+    ))
 }
 
 /// What kept the Job from working until now. Kubernetes deletes the pods of some Jobs when these have failed.
@@ -413,23 +391,16 @@ fn podless(job: &Job, now: Duration) -> Option<String> {
 /// Reasons of containers that are about to start.
 const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
-/// Reads what the program has reported. Without a report the work is done all the same.
-fn parse(said: Option<&str>) -> Written {
-    let mut written: Written = said
-        .and_then(|said| serde_json::from_str(said).ok())
-        .unwrap_or_default();
-    let unpacked = althing_plan::backup::keyspace_ids::unpack(&written.packed_keyspace_ids);
-    written
-        .keyspace_ids
-        .extend(unpacked.into_iter().flatten().map(i64::from));
-    written
+/// Without a report the work is done all the same.
+fn parse(said: Option<&str>) -> TransferReport {
+    said.and_then(TransferReport::from_message).unwrap_or_default()
 }
 
-fn report(written: &Written) -> Report {
+fn report(written: &TransferReport) -> Report {
     Report {
         revision: written.restored.or(written.revision),
-        changes: written.changes,
-        bytes: written.bytes,
+        changes: written.changes.map(u64::cast_signed),
+        bytes: written.bytes.map(u64::cast_signed),
         users_missing: written.users_missing,
     }
 }

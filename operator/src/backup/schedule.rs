@@ -219,7 +219,7 @@ async fn judge_tenants(
     let (admin, mut followers) = (context.admin(&format!("{namespace}/{cluster}")), Followers::new());
     for run in backups {
         if run.spec.continuous && run.is_open() {
-            let (_, written) = observe::job(context, &admin, &namespace, run).await?;
+            let written = observe::job(context, &admin, &namespace, run).await?.1.report;
             followers.extend((!written.keyspaces.is_empty()).then(|| (run.name_any(), written.keyspaces)));
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use althing_admin::KeyspaceStatus;
+use althing_admin::transfer::KeyspaceProgress;
 use althing_crds::{RaftBackup, RestorableWindow, TenantBackup};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -11,7 +12,7 @@ use kube::ResourceExt;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::coverage::covers;
-use super::observe::{KeyspaceProgress, last_trouble};
+use super::observe::last_trouble;
 
 /// After the operator's start, all schedules have had their turn by then.
 const WARM_UP: Duration = Duration::from_secs(120);
@@ -21,7 +22,7 @@ pub(super) type Followers = BTreeMap<String, BTreeMap<u32, KeyspaceProgress>>;
 
 /// Judges one keyspace by all backups of its cluster. Pure.
 pub(super) fn judge(keyspace: &KeyspaceStatus, backups: &[RaftBackup], followers: &Followers) -> TenantBackup {
-    let time = |seconds: Option<i64>| Timestamp::from_second(seconds?).ok().map(Time);
+    let time = |seconds: Option<u64>| Timestamp::from_second(seconds?.cast_signed()).ok().map(Time);
     let (mut starts, mut ends, mut failures, mut pruned) = (Vec::new(), Vec::new(), Vec::new(), None);
     for backup in backups
         .iter()

@@ -4,7 +4,8 @@
 use std::time::Instant;
 
 use althing_admin::migration::{
-    Departure, DepartureAction, DeparturePhase, LoadOutcome, PREPARATION_PATH, PreparationAction,
+    Departure, DepartureAction, DeparturePhase, LoadEvidence, LoadOutcome, PREPARATION_PATH, PreparationAction,
+    SwitchStep,
 };
 use althing_admin::tenants::{TenantList, TenantPhase};
 use althing_crds::{RaftCluster, RaftRestore, ShardLayout};
@@ -37,16 +38,22 @@ pub(super) async fn settle_freeze(
         restore => restore,
     };
     let target = MigrationCluster::observe(context, &namespace_of(raw), to, keyspace).await?;
-    let obstacle = match target.state.as_ref().and_then(|state| left.outcome(state)) {
-        Some(LoadOutcome::Arrived) => {
-            depart(source, keyspace, &DepartureAction::HandOver(left.operation)).await?;
+    let step = target
+        .state
+        .as_ref()
+        .map(|state| left.next_step(state, LoadEvidence::None));
+    let obstacle = match step {
+        Some(SwitchStep::TellSource(action)) => {
+            depart(source, keyspace, &action).await?;
             None
         }
         // The copy may have been swapped in and purged, and this layout be meant for the name's next tenant.
-        Some(LoadOutcome::Dropped) if rival.is_none() && !is_bound_to(raw, &left.uid) => Some(format!(
-            "this layout does not name it in spec.tenantUID, and {to} may have had it and deleted it"
-        )),
-        Some(outcome @ (LoadOutcome::UnderWay | LoadOutcome::Dropped)) => {
+        Some(SwitchStep::ThawIfUnrivalled(LoadOutcome::Dropped)) if rival.is_none() && !is_bound_to(raw, &left.uid) => {
+            Some(format!(
+                "this layout does not name it in spec.tenantUID, and {to} may have had it and deleted it"
+            ))
+        }
+        Some(SwitchStep::ThawIfUnrivalled(outcome)) => {
             if rival.is_none() {
                 thaw(source, &target, left, outcome).await?;
             }

@@ -26,11 +26,11 @@ type Edit = (&'static str, Value, fn(&Harness) -> bool);
 
 fn edits() -> [Edit; 16] {
     [
-        ("version", json!("0.1.1"), |now| {
-            now.images().iter().all(|image| image.ends_with(":0.1.1"))
+        ("version", json!("0.1.2"), |now| {
+            now.images().iter().all(|image| image.ends_with(":0.1.2"))
         }),
         ("image", json!({"repository": "elsewhere/node"}), |now| {
-            now.images().iter().all(|image| image == "elsewhere/node:0.1.1")
+            now.images().iter().all(|image| image == "elsewhere/node:0.1.2")
         }),
         ("limits", json!({"maxTxnOps": 1000}), |now| {
             has_restarted(now, "spec.limits") && settings(now).contains("max_txn_ops = 1000")
@@ -178,9 +178,9 @@ async fn a_stuck_upgrade_stops_neither_growth_nor_repair_nor_the_next_edit() {
     harness.delete("pods", "orders-0");
     harness.reconcile_times(10).await;
     assert_eq!(harness.status()["readyMembers"], 4);
-    declare(&harness, "version", json!("0.1.1"));
+    declare(&harness, "version", json!("0.1.2"));
     harness.settle().await;
-    assert!(harness.images().iter().all(|image| image.ends_with(":0.1.1")));
+    assert!(harness.images().iter().all(|image| image.ends_with(":0.1.2")));
 }
 
 #[tokio::test]
@@ -299,7 +299,7 @@ async fn tools_that_wait_for_a_cluster_go_on_when_it_is_as_declared_and_not_befo
     harness.settle().await;
     assert_eq!(seen(&harness), "Current");
 
-    declare(&harness, "version", json!("0.1.1"));
+    declare(&harness, "version", json!("0.1.2"));
     assert_eq!(seen(&harness), "InProgress", "the operator has not seen the edit");
     harness.reconcile_times(1).await;
     assert_eq!(seen(&harness), "InProgress", "members restart");

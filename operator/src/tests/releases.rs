@@ -126,9 +126,9 @@ async fn a_version_without_an_image_stops_one_member_and_lost_pods_come_back_as_
             );
         }
     }
-    declare(&harness, "0.1.1");
+    declare(&harness, "0.1.2");
     harness.settle().await;
-    assert_eq!(harness.images(), [image("0.1.1"), image("0.1.1"), image("0.1.1")]);
+    assert_eq!(harness.images(), [image("0.1.2"), image("0.1.2"), image("0.1.2")]);
 }
 
 #[tokio::test]
@@ -136,7 +136,7 @@ async fn a_mistake_in_the_pod_template_stops_one_member_and_lost_pods_come_back_
     let mut harness = Harness::new(75, spec(3)).await;
     harness.settle().await;
     harness.edit("raftclusters", "orders", |raw| {
-        raw["spec"]["version"] = json!("0.1.1");
+        raw["spec"]["version"] = json!("0.1.2");
         raw["spec"]["podTemplate"] = json!({"nodeSelector": {"disc": "ssd"}});
     });
     harness.reconcile_times(10).await;
@@ -158,7 +158,7 @@ async fn a_mistake_in_the_pod_template_stops_one_member_and_lost_pods_come_back_
 
     harness.edit("raftclusters", "orders", |raw| raw["spec"]["podTemplate"] = json!({}));
     harness.settle().await;
-    assert_eq!(harness.images(), [image("0.1.1"), image("0.1.1"), image("0.1.1")]);
+    assert_eq!(harness.images(), [image("0.1.2"), image("0.1.2"), image("0.1.2")]);
 }
 
 #[tokio::test]

@@ -77,7 +77,7 @@ fn budget(harness: &Harness) -> Value {
 async fn in_a_rollout_slow_services_lead_only_to_pods_that_run_although_the_operator_restarts() {
     let mut harness = cluster(90, 3).await;
     let mut listed = SERVICES.map(|service| update_slice(&harness, service));
-    upgrade(&harness, "0.1.1");
+    upgrade(&harness, "0.1.2");
     for turn in 0..60 {
         harness.reconcile(turn % 7 == 0).await.unwrap();
         if turn % 4 == 3 {
@@ -91,7 +91,7 @@ async fn in_a_rollout_slow_services_lead_only_to_pods_that_run_although_the_oper
             );
         }
     }
-    assert_eq!(running(&harness, "0.1.1"), 3);
+    assert_eq!(running(&harness, "0.1.2"), 3);
     follow(&mut harness, 2).await;
     assert_eq!(SERVICES.map(|service| selected(&harness, service).len()), [3, 3, 1]);
     assert_ready(&harness, "blue");
@@ -161,16 +161,16 @@ async fn members_have_one_way_out_for_a_removal_a_replacement_and_a_restart() {
     harness.delete("persistentvolumeclaims", "data-orders-0");
     assert_eq!(ways_out(&mut harness, 70).await, 2);
 
-    upgrade(&harness, "0.1.1");
+    upgrade(&harness, "0.1.2");
     assert_eq!(ways_out(&mut harness, 50).await, 3);
-    assert_eq!((running(&harness, "0.1.1"), harness.voters()), (3, 3));
+    assert_eq!((running(&harness, "0.1.2"), harness.voters()), (3, 3));
 }
 
 #[tokio::test]
 async fn a_member_that_is_out_by_an_order_keeps_its_labels_is_no_damage_and_returns_when_the_change_is_taken_back() {
     let mut harness = cluster(145, 3).await;
     harness.group().takes_orders = true;
-    upgrade(&harness, "0.1.1");
+    upgrade(&harness, "0.1.2");
     rounds(&mut harness, 4).await;
     assert_eq!(harness.group().withdrawals, [(2, WithdrawalPhase::Unready)].into());
     assert_eq!(selected(&harness, SERVICES[0]).len(), 3);
@@ -194,7 +194,7 @@ async fn after_an_eviction_drains_and_restarts_wait_until_the_services_show_the_
     follow(&mut harness, 1).await;
     assert_eq!(budget(&harness), 2);
 
-    upgrade(&harness, "0.1.1");
+    upgrade(&harness, "0.1.2");
     rounds(&mut harness, 2).await;
     assert_eq!(harness.condition("Ready").1, "RestartPending");
     assert_ready(&harness, "blue");
@@ -221,16 +221,16 @@ async fn without_the_right_to_read_endpoint_slices_a_rollout_goes_on() {
     });
     harness.hides_slices = true;
     harness.restart();
-    upgrade(&harness, "0.1.1");
+    upgrade(&harness, "0.1.2");
     harness.settle().await;
-    assert_eq!(running(&harness, "0.1.1"), 3);
+    assert_eq!(running(&harness, "0.1.2"), 3);
 }
 
 #[tokio::test]
 async fn a_rollout_stops_at_a_sick_member_with_a_ready_pod_and_goes_on_with_a_correction() {
     let mut harness = cluster(93, 3).await;
     // The second one has served before it gets sick.
-    for (bad, good, is_sick_at_once) in [("0.1.1", "0.1.2", true), ("0.1.3", "0.1.4", false)] {
+    for (bad, good, is_sick_at_once) in [("0.1.2", "0.1.3", true), ("0.1.4", "0.1.5", false)] {
         upgrade(&harness, bad);
         if !is_sick_at_once {
             follow(&mut harness, 3).await;
@@ -263,7 +263,7 @@ async fn without_the_meta_group_services_and_labels_stay_and_ready_pods_are_no_h
         harness.lose_node_of(pod);
     }
     harness.kubelet();
-    upgrade(&harness, "0.1.1");
+    upgrade(&harness, "0.1.2");
     follow(&mut harness, 4).await;
     assert_eq!((state(&harness), uids(&harness, &survivors)), (before.clone(), pods));
     assert_eq!(

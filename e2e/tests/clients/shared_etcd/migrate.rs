@@ -403,6 +403,14 @@ fn kept_a_mover_whose_messages_cannot_be_written_still_finishes() {
     );
 }
 
+fn resolve(bed: &Bed, member: &Member, keyspace: &str, decision: &str) -> Result<String, String> {
+    let line = format!(
+        "migrate --keyspace={keyspace} --admin={} --resolve={decision}",
+        member.admin_url()
+    );
+    run(Command::new(&bed.cli).args(line.split(' '))).map_err(|error| error.to_string())
+}
+
 /// As in docs/operate/move-tenants.md.
 #[test]
 #[ignore = "needs etcd: cargo xtask setup"]
@@ -429,16 +437,36 @@ fn kept_a_copy_whose_source_is_lost_in_the_switch_can_be_accepted() {
     };
     let state: Value = serde_json::from_str(&admin("keyspaces/blue/migration", None).unwrap()).unwrap();
     let id = &state["load"]["id"];
-    let swap = || admin(&format!("loads/{id}/swap"), Some(json!({})));
+    assert!(
+        resolve(&bed, &next, "blue", "serve-unfinished-copy")
+            .unwrap_err()
+            .contains("may never have stopped")
+    );
     let layout = json!({"shards": 1, "replicas": 1, "port": address.port()});
     admin(
         "keyspaces/blue/preparation",
         Some(json!({"prepare": {"id": id, "note": "", "layout": layout}})),
     )
     .unwrap();
-    assert!(swap().is_err());
-    admin(&format!("loads/{id}/end"), Some(end_request())).unwrap();
-    swap().unwrap();
+    assert!(
+        resolve(&bed, &next, "blue", "serve-copy")
+            .unwrap_err()
+            .contains("serve-unfinished-copy")
+    );
+    for decision in ["serve-unfinished-copy", "serve-copy"] {
+        resolve(&bed, &next, "blue", decision).unwrap();
+    }
+    for (member, decision) in [
+        (&next, "drop-copy"),
+        (&next, "drop-source"),
+        (&bed.althing, "drop-source"),
+    ] {
+        assert!(
+            resolve(&bed, member, "blue", decision)
+                .unwrap_err()
+                .contains("nothing was changed")
+        );
+    }
     assert!(
         etcdctl(
             folder,
@@ -506,7 +534,7 @@ fn a_source_that_returns_after_its_tenant_has_moved_on_stays_closed() {
         let prepare = json!({"prepare": {"id": load, "note": ""}});
         admin(&next, "POST", &format!("keyspaces/{name}/preparation"), &prepare);
         admin(&next, "POST", &format!("loads/{load}/end"), &end_request());
-        admin(&next, "POST", &format!("loads/{load}/swap"), &json!({}));
+        resolve(&bed, &next, name, "serve-copy").unwrap();
     };
     swap("black", &loads[4]);
     let black = state(&next, "black")["tenant"]["uid"].take();
@@ -554,4 +582,25 @@ fn a_source_that_returns_after_its_tenant_has_moved_on_stays_closed() {
     run(&mut migrate(source, &next, "green", "--order=first")).unwrap();
     let phases = names.map(|name| state(source, name)["departure"]["phase"].take());
     assert_eq!(json!(phases), json!(["Moved", "Frozen", "Moved", null, "Frozen"]));
+
+    for _ in 0..2 {
+        resolve(&bed, source, "black", "reopen-source").unwrap();
+        resolve(&bed, source, "red", "drop-source").unwrap();
+    }
+    assert!(
+        resolve(&bed, source, "red", "reopen-source")
+            .unwrap_err()
+            .contains("never serves here again")
+    );
+    let phases = ["black", "red"].map(|name| state(source, name)["departure"]["phase"].take());
+    assert_eq!(json!(phases), json!([null, "Moved"]));
+
+    let mut command = migrate(source, &third, "white", "--manual");
+    let mut mover = Background::start(&mut command, &bed.folder.path().join("again")).unwrap();
+    await_line(&mover, "changes follow");
+    mover.kill().unwrap();
+    let prepare = json!({"prepare": {"id": state(&third, "white")["load"]["id"], "note": ""}});
+    admin(&third, "POST", "keyspaces/white/preparation", &prepare);
+    resolve(&bed, &third, "white", "drop-copy").unwrap();
+    assert_eq!(state(&third, "white")["load"], Value::Null);
 }

@@ -3,6 +3,8 @@
 //!
 //! A client, such as the command line, is built with this crate and without `althing-api`, which needs the state store.
 
+pub mod connect;
+
 /// All messages and services as a `FileDescriptorSet`: the JSON gateway reads its fields from it.
 pub const DESCRIPTORS: &[u8] = include_bytes!("generated/descriptors.bin");
 

@@ -6,12 +6,13 @@ use super::admin::{AdminTarget, json};
 use super::members::{STALE_TIME, describe};
 use crate::checksum::Checksum;
 use crate::source::Page;
-use crate::{BackupError, Change, LeaseId, LoadBatch, Revision, Users};
+use crate::{BackupError, Change, LeaseId, LoadBatch, Revision, Row, Users};
 use althing_admin::load::UsersAnswer;
 use althing_admin::staging::{
     self, CompactRequest, EndRequest, FreezeRequest, LoadPhase, StageRequest, StagedLoad, SwapRequest,
 };
 use althing_admin::{ProblemReason, paths};
+use althing_kv::load::revision_after;
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::Method;
@@ -132,6 +133,35 @@ impl Stage {
             }
         });
         Ok(load)
+    }
+
+    /// Takes up the prepared load of this id, whose mover is gone.
+    ///
+    /// # Errors
+    /// If the members refuse.
+    pub async fn adopt(&self, id: u32) -> Result<StagedLoad, BackupError> {
+        let path = staging::LOAD_PATH.replace("{id}", &id.to_string());
+        self.update(&self.target.call(Method::PUT, &path, &Bytes::new()).await?)
+    }
+
+    /// Ends it with the keys that it has, at a revision beyond all that the clients of its source have seen.
+    ///
+    /// # Errors
+    /// If the members refuse.
+    pub async fn end_unfinished(&self, since_1970: Duration) -> Result<(), BackupError> {
+        let mut newest = Revision(0);
+        self.for_each_row(|row| newest = newest.max(row.mod_revision)).await?;
+        let revision = revision_after(newest, since_1970);
+        self.finish(revision, revision).await
+    }
+
+    async fn for_each_row(&self, mut visit: impl FnMut(&Row) + Send) -> Result<(), BackupError> {
+        let mut rows = self.page(None).await?.rows;
+        while let Some(last) = rows.last() {
+            rows.iter().for_each(&mut visit);
+            rows = self.page(Some(&last.key)).await?.rows;
+        }
+        Ok(())
     }
 
     pub(crate) async fn page(&self, after: Option<&Bytes>) -> Result<Page, BackupError> {
@@ -270,11 +300,7 @@ impl Target for Stage {
 
     async fn verify(&self, expected: Checksum) -> Result<(), BackupError> {
         let mut found = Checksum::default();
-        let mut rows = self.page(None).await?.rows;
-        while let Some(last) = rows.last() {
-            rows.iter().for_each(|row| found.add(row));
-            rows = self.page(Some(&last.key)).await?.rows;
-        }
+        self.for_each_row(|row| found.add(row)).await?;
         if found == expected {
             return Ok(());
         }

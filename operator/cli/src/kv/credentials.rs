@@ -35,8 +35,13 @@ impl Credentials {
     /// Reads the certificates.
     #[cfg(feature = "backup")]
     pub(super) fn tls(&self) -> Result<althing_backup::tls::Tls, Error> {
-        let files = [&self.cacert, &self.cert, &self.private_key].map(Option::as_deref);
-        crate::backup::tls(files[0], files[1], files[2], None)
+        let files = althing_transfer::Credentials {
+            cacert: self.cacert.clone(),
+            cert: self.cert.clone(),
+            key: self.private_key.clone(),
+            ..Default::default()
+        };
+        Ok(files.tls()?)
     }
 
     /// Logs the user in. Members without users need no token, as with etcdctl.

@@ -3,13 +3,13 @@
 //! It speaks etcd's API: every member and every etcd answers it. `server` says which members to ask.
 
 mod credentials;
-mod failover;
 mod load;
 mod server;
 
 use std::io::Read;
 use std::time::{Duration, Instant};
 
+use althing_proto::connect::{cause, configure, endpoint, healthiest};
 use althing_proto::etcdserverpb::kv_client::KvClient;
 use althing_proto::etcdserverpb::watch_client::WatchClient;
 use althing_proto::etcdserverpb::watch_request::RequestUnion;
@@ -17,11 +17,10 @@ use althing_proto::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse,
 };
 use credentials::Token;
-pub(crate) use failover::healthiest;
 use futures::{StreamExt, stream};
 pub(crate) use server::Server;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
 use crate::args::{KeyAction, KeyOutput, Keys};
@@ -29,14 +28,8 @@ use crate::error::Error;
 use crate::show::{paint, print, write};
 use crate::view::keys as view;
 
-/// Time limit for connecting: short, because there are other members to ask.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time limit of a request. A member gives up after 5 s and two election timeouts, so its own answer still arrives.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// A server that is gone without closing its connection is noticed after these two. An etcd ends connections that ask more
-/// often than every 5 s.
-const KEEP_ALIVE: Duration = Duration::from_secs(10);
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a watch looks for a member after it has lost one: longer than a restart of all members takes.
 const SEARCH_MAX: Duration = Duration::from_secs(60);
 /// Pause between two looks for a member.
@@ -192,38 +185,6 @@ fn refused(status: Status) -> Error {
     Error::Refused {
         message: status.message().to_owned(),
         hint,
-    }
-}
-
-/// The innermost cause: the outer ones only say that there is one.
-pub(crate) fn cause(error: &dyn std::error::Error) -> String {
-    let mut cause = error;
-    while let Some(inner) = cause.source() {
-        cause = inner;
-    }
-    cause.to_string()
-}
-
-/// The endpoint of an address, `HOST:PORT` or a URL.
-pub(crate) fn endpoint(address: &str) -> Result<Endpoint, String> {
-    let url = if address.contains("://") {
-        address.to_owned()
-    } else {
-        format!("http://{address}")
-    };
-    Endpoint::from_shared(url).map_err(|error| cause(&error))
-}
-
-/// Limits the waits for `server`. `host` is the host name in requests, which chooses the keyspace.
-pub(crate) fn configure(endpoint: Endpoint, server: &Uri, host: Option<&str>) -> Endpoint {
-    let endpoint = endpoint
-        .connect_timeout(CONNECT_TIMEOUT)
-        .http2_keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
-    let scheme = server.scheme_str().unwrap_or("http");
-    match host.and_then(|host| format!("{scheme}://{host}").parse::<Uri>().ok()) {
-        Some(origin) => endpoint.origin(origin),
-        None => endpoint,
     }
 }
 

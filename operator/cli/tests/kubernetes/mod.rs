@@ -252,7 +252,7 @@ fn top_shows_what_members_use_without_a_metrics_api() {
     let cells: Vec<&str> = row.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).collect();
     assert_eq!(
         cells,
-        ["orders-0", "-", "-", "2 KiB", "1 MiB", "1", "1", "0", "-"],
+        ["orders-0", "-", "-", "2.0 KiB", "1.0 MiB", "1", "1", "0", "-"],
         "{said}"
     );
 }

@@ -5,6 +5,7 @@
 //! when the Job has ended. From before its Job until then it has a finalizer, so that the keyspace also goes if the
 //! test is deleted.
 
+use althing_admin::transfer::cluster_in_use;
 use althing_admin::{KeyspaceRequest, KeyspaceState, KeyspaceStatus, LayoutStatus};
 use althing_crds::names::{DEFAULT_KEYSPACE, TEST_KEYSPACE};
 
@@ -426,16 +427,6 @@ pub fn is_loading(keyspaces: &[KeyspaceStatus], name: &str) -> bool {
     keyspaces
         .iter()
         .any(|keyspace| keyspace.name == name && keyspace.loading)
-}
-
-/// Why a restore of all keyspaces may not begin. It would close `default` of a cluster that serves tenants.
-#[must_use]
-pub fn cluster_in_use(keyspaces: &[KeyspaceStatus]) -> Option<String> {
-    let has_keys = |keyspace: &&KeyspaceStatus| keyspace.shards.iter().any(|shard| shard.keys > 0);
-    let name = &keyspaces.iter().find(has_keys)?.name;
-    (!is_loading(keyspaces, DEFAULT_KEYSPACE)).then(|| {
-        format!("keyspace {name} has keys; restore all keyspaces into a new cluster, or one into a new keyspace")
-    })
 }
 
 /// A test is being deleted. Its Job stops first: the program would make a dropped keyspace again.

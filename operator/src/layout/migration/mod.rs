@@ -127,7 +127,12 @@ impl<'a> MigrationTurn<'a> {
         let job = job.filter(|job| job.annotations().get(job::ANNOTATION_ORDER) == Some(&observed.order));
         if let Some(job) = &job {
             let (seen, written) = job_state(context, job, None, None).await?;
-            (observed.job, status.later_writes) = (Some(seen), written.later_writes.or(status.later_writes));
+            observed.job = Some(seen);
+            status.later_writes = written
+                .report
+                .later_writes
+                .map(u64::cast_signed)
+                .or(status.later_writes);
             let mut conditions = status.conditions.iter();
             let failure = conditions.find(|condition| condition.reason == Reason::JobFailing);
             observed.last_failure = failure.map(|condition| condition.message.clone());

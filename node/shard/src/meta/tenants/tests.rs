@@ -439,13 +439,10 @@ fn a_freeze_that_has_outlasted_a_loss_of_its_cluster_ends_only_when_told() {
         [false, true, true, true, false]
     );
     assert!(!map.thaw_departure("blue", frozen.operation).is_empty());
-    let (earlier_build, operation) = Meta::leaving();
-    assert!(
-        !earlier_build
-            .map()
-            .expire_departure("blue", operation, 1 << 40)
-            .is_empty()
-    );
+    let mut row = serde_json::to_value(frozen).unwrap();
+    row.as_object_mut().unwrap().remove("frozenAt").unwrap();
+    let timeless: DepartureRecord = serde_json::from_value(row).unwrap();
+    assert!(!timeless.is_in_doubt(1 << 40));
 }
 
 #[test]

@@ -6,6 +6,7 @@
 mod archive;
 mod redact;
 
+use althing_proto::connect::cause;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -25,7 +26,6 @@ use super::args::SupportBundle;
 use super::members::{Members, Purpose};
 use crate::error::Error;
 use crate::kubernetes::Kubernetes;
-use crate::kv::cause;
 use crate::local::files;
 use crate::show::print;
 use crate::ui::spinner;
@@ -354,7 +354,7 @@ mod tests {
         assert!(!told("x.tar.gz", 2048, 0).contains("problems.txt"));
         let text = told("x.tar.gz", 2048, 3);
         assert!(
-            text.starts_with("x.tar.gz is written (2 KiB)") && text.contains("(3)"),
+            text.starts_with("x.tar.gz is written (2.0 KiB)") && text.contains("(3)"),
             "{text}"
         );
     }

@@ -1,0 +1,305 @@
+//! The backup of a whole cluster: each keyspace is saved as it would be alone, and an index names them with their layouts. One that
+//! fails does not keep the others from being saved.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use althing_admin::DEFAULT_KEYSPACE;
+use althing_admin::KeyspaceRequest;
+use althing_admin::tenants::{TenantInfo, TenantList, TenantPhase};
+use althing_admin::transfer::TransferReport;
+use althing_backup::cluster_index::{ClusterIndex, IndexedKeyspace};
+use althing_backup::manifest::Mark;
+use althing_backup::source::Source;
+use althing_backup::storage::Storage;
+use althing_backup::target::admin::AdminTarget;
+use althing_backup::writers::BackupWriter;
+use futures::StreamExt;
+use futures::future::{AbortHandle, abortable};
+use futures::stream::FuturesUnordered;
+use tracing::info;
+
+use super::follower_status::FollowerStatus;
+use super::queue::{SaveQueue, Timeouts};
+use super::writer::{announce, checkpoint};
+use super::{BackupRun, BackupSchedule, now, total};
+use crate::endpoints::Endpoints;
+use crate::error::TransferError;
+
+/// How soon a follower notices a new keyspace, and tries a failed one again.
+const LIST_INTERVAL: Duration = Duration::from_secs(5);
+/// A follower that lasts for so many segments works. Storage that only refuses writes lets it start.
+const STABLE_SEGMENTS: u32 = 3;
+/// How often tenants and layouts are listed until both lists agree. They differ if a tenant is deleted in between.
+const LIST_TRIES_MAX: u32 = 5;
+
+pub(crate) fn needs_backup(tenant: &TenantInfo) -> bool {
+    !tenant.temporary
+        && !matches!(
+            tenant.phase,
+            TenantPhase::Creating | TenantPhase::Deleted | TenantPhase::Dropping
+        )
+}
+
+/// The tenants that belong into a backup. `default` is first: its backup shows that the location is this cluster's.
+async fn present(cluster: &AdminTarget) -> Result<TenantList, TransferError> {
+    let mut list = cluster.tenants().await?;
+    list.tenants.retain(needs_backup);
+    list.tenants.sort_by_key(|tenant| tenant.name != DEFAULT_KEYSPACE);
+    if list
+        .named(DEFAULT_KEYSPACE)
+        .is_some_and(|default| default.phase == TenantPhase::Loading)
+    {
+        return Err(TransferError::new(
+            "the cluster is being restored\n  back it up when that has ended".to_owned(),
+        ));
+    }
+    Ok(list)
+}
+
+/// As [`present`], with the layout of each.
+async fn with_layouts(cluster: &AdminTarget) -> Result<(TenantList, Vec<KeyspaceRequest>), TransferError> {
+    for _ in 0..LIST_TRIES_MAX {
+        let list = present(cluster).await?;
+        let mut keyspaces = BTreeMap::from_iter(
+            cluster
+                .members
+                .keyspaces()
+                .await?
+                .into_iter()
+                .map(|keyspace| (keyspace.name.clone(), keyspace)),
+        );
+        let layouts = list
+            .tenants
+            .iter()
+            .map(|tenant| keyspaces.remove(&tenant.name).map(|keyspace| keyspace.settings()));
+        if let Some(layouts) = layouts.collect() {
+            return Ok((list, layouts));
+        }
+        tokio::time::sleep(crate::destination::LIST_PAUSE).await;
+    }
+    Err(TransferError::new(
+        "the members do not list the layouts of all tenants\n  try again".to_owned(),
+    ))
+}
+
+/// Writes the index if it has changed, and returns it with its time. It waits for a backup of `default`, which shows that the
+/// location is this cluster's: otherwise an empty cluster would displace a good index.
+async fn write_index(
+    storage: &Storage,
+    cluster: &AdminTarget,
+    saved_uids: &BTreeSet<String>,
+) -> Result<Option<(u64, ClusterIndex)>, TransferError> {
+    let before = ClusterIndex::read(storage, u64::MAX).await?;
+    // After the index: a follower may have added a keyspace to it meanwhile.
+    let (list, layouts) = with_layouts(cluster).await?;
+    let is_saved = |uid: &str| saved_uids.contains(uid);
+    if !list
+        .named(DEFAULT_KEYSPACE)
+        .is_some_and(|default| is_saved(&default.uid))
+    {
+        return Ok(None);
+    }
+    // Later than the one before, whatever the clocks say.
+    let since = before.as_ref().map_or(0, |(time, _)| time.saturating_add(1)).max(now());
+    let indexed = list.tenants.iter().zip(layouts).map(|(tenant, layout)| {
+        (
+            tenant.name.clone(),
+            IndexedKeyspace {
+                id: tenant.keyspace_id,
+                layout,
+                since,
+            },
+        )
+    });
+    let old = before.as_ref().map(|(_, index)| index);
+    let index = ClusterIndex::of_tenants(old, &list, indexed.collect(), is_saved);
+    if old == Some(&index) {
+        return Ok(before);
+    }
+    index.write(storage, since).await?;
+    Ok(Some((since, index)))
+}
+
+/// This cluster, as a writer of all its keyspaces.
+pub(super) async fn writer(endpoints: &Endpoints) -> Result<BackupWriter, TransferError> {
+    let list = present(&endpoints.target()?).await?;
+    Ok(BackupWriter::of_all(
+        list.cluster,
+        list.tenants.into_iter().map(|tenant| tenant.name),
+    ))
+}
+
+/// Saves each keyspace once.
+pub(super) async fn save(run: &BackupRun<'_>, endpoints: &Endpoints) -> Result<TransferReport, TransferError> {
+    let cluster = endpoints.target()?;
+    let (mut saved, mut uids, mut failures) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
+    let mut tenants = present(&cluster).await?.tenants;
+    for TenantInfo { name, .. } in tenants.extract_if(.., |tenant| tenant.phase == TenantPhase::Loading) {
+        info!("{name} is being loaded, and is not backed up");
+    }
+    let queue = SaveQueue {
+        connect: async |tenant: &TenantInfo| {
+            let source = endpoints.of_keyspace(&tenant.name).source().await?;
+            source.head().await?;
+            Ok(source)
+        },
+        save: async |TenantInfo { name, .. }: &TenantInfo, source| {
+            let backup = run.save(source, &endpoints.of_keyspace(name), name).await;
+            backup.inspect(|backup| info!("{}", backup.report.summary))
+        },
+        timeouts: Timeouts::DEFAULT,
+    };
+    for (tenant, outcome) in tenants.iter().zip(queue.run(&tenants).await) {
+        match outcome {
+            Ok(backup) => {
+                uids.insert(backup.report.tenant.as_ref().unwrap_or(&tenant.uid).clone());
+                saved.insert(backup.head.keyspace_id.unwrap_or(tenant.keyspace_id), backup);
+            }
+            Err(error) => failures.push((&tenant.uid, format!("keyspace {}: {error}", tenant.name))),
+        }
+    }
+    let (list, url) = (present(&cluster).await?, &run.request.location.url);
+    // A tenant that was deleted meanwhile needs no backup.
+    failures.retain(|(uid, _)| list.tenants.iter().any(|tenant| tenant.uid == **uid));
+    let mut failures = Vec::from_iter(failures.into_iter().map(|(_, failure)| failure));
+    failures.sort();
+    let mut report = TransferReport {
+        summary: format!("{} keyspaces are backed up to {url}, with their layouts", saved.len()),
+        history: Some(list.cluster.clone()),
+        place: Some(url.clone()),
+        keyspace_ids: saved.keys().copied().collect(),
+        ..total(saved.values().map(|backup| &backup.report))
+    };
+    let mut until = now();
+    match write_index(run.storage, &cluster, &uids).await {
+        Ok(Some((written, index))) => {
+            until = until.max(written);
+            report.from = index.restorable_from(|id| saved.get(&id)?.report.from);
+            report.until = Some(until);
+        }
+        Ok(None) => failures.push("the index is not written, because default is not backed up".to_owned()),
+        Err(error) => failures.push(format!("the index is not written: {error}")),
+    }
+    if !saved.is_empty() {
+        let marks = saved.iter().map(|(id, backup)| {
+            (
+                *id,
+                Mark {
+                    time: until,
+                    revision: backup.head.revision.0,
+                },
+            )
+        });
+        checkpoint(run.storage, &list.cluster, None, &marks.collect()).await;
+        report.conflict = announce(run.storage, &writer(endpoints).await?).await;
+    }
+    if !failures.is_empty() {
+        let why = format!(
+            "{}\n  {} other keyspaces are backed up",
+            failures.join("\n"),
+            saved.len()
+        );
+        return Err(TransferError::partial(why, report));
+    }
+    Ok(report)
+}
+
+async fn follow_keyspace(
+    run: &BackupRun<'_>,
+    endpoints: Endpoints,
+    id: u32,
+    schedule: BackupSchedule,
+    status: &FollowerStatus,
+) {
+    let name = &endpoints.keyspace;
+    let mut has_failed = false;
+    loop {
+        let clear_failure = async {
+            loop {
+                let had_started = status.state().saved.contains_key(&id);
+                tokio::time::sleep(schedule.every.saturating_mul(STABLE_SEGMENTS)).await;
+                if had_started {
+                    status.state().failures.remove(&id);
+                    has_failed = false;
+                }
+            }
+        };
+        // Only the list ends this loop: a member that lags may show an earlier keyspace as this one's successor.
+        let ended = tokio::select! {
+            ended = run.follow(&endpoints, name, Some(id), schedule, status) => ended,
+            never = clear_failure => never,
+        };
+        if let Err(error) = ended {
+            let failure = format!("keyspace {name}: {error}");
+            info!("{failure}");
+            status.state().saved.remove(&id);
+            // A single failure is normal, as when a tenant enables authentication.
+            if std::mem::replace(&mut has_failed, true) {
+                status.state().failures.insert(id, failure);
+            }
+        }
+        tokio::time::sleep(LIST_INTERVAL).await;
+    }
+}
+
+/// Follows all keyspaces, also those that come later.
+pub(super) async fn follow(
+    run: &BackupRun<'_>,
+    endpoints: &Endpoints,
+    schedule: BackupSchedule,
+    status: &FollowerStatus,
+) -> Result<(), TransferError> {
+    let cluster = endpoints.target()?;
+    let mut followers = FuturesUnordered::new();
+    let mut handles = BTreeMap::<u32, AbortHandle>::new();
+    let mut tenants = present(&cluster).await?.tenants;
+    let mut indexed = None;
+    loop {
+        tenants.retain(|tenant| tenant.phase != TenantPhase::Loading);
+        let ids = BTreeSet::from_iter(tenants.iter().map(|tenant| tenant.keyspace_id));
+        handles.retain(|id, handle| {
+            if !ids.contains(id) {
+                handle.abort();
+            }
+            ids.contains(id)
+        });
+        status.state().retain(|id| ids.contains(&id));
+        for TenantInfo { keyspace_id, name, .. } in &tenants {
+            handles.entry(*keyspace_id).or_insert_with(|| {
+                let (follower, handle) = abortable(follow_keyspace(
+                    run,
+                    endpoints.of_keyspace(name),
+                    *keyspace_id,
+                    schedule,
+                    status,
+                ));
+                followers.push(follower);
+                handle
+            });
+        }
+        let list = async {
+            tokio::time::sleep(LIST_INTERVAL).await;
+            let (listed, layouts) = with_layouts(&cluster).await?;
+            let saved = listed
+                .tenants
+                .iter()
+                .filter(|tenant| status.state().saved.contains_key(&tenant.keyspace_id));
+            let uids = BTreeSet::from_iter(saved.map(|tenant| tenant.uid.clone()));
+            let state = Some((listed.tenants.clone(), listed.orders, layouts, uids.clone()));
+            // Requests to the storage cost money.
+            if state != indexed {
+                write_index(run.storage, &cluster, &uids).await?;
+                indexed = state;
+            }
+            Ok::<_, TransferError>(listed.tenants)
+        };
+        let mut list = std::pin::pin!(list);
+        tenants = loop {
+            tokio::select! {
+                listed = &mut list => break listed?,
+                Some(_) = followers.next() => {}
+            }
+        };
+    }
+}

@@ -1,0 +1,129 @@
+//! How far a continuous backup is, served over HTTP. The operator writes it into the status: a follower has no last words.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+
+use althing_admin::transfer::{KeyspaceProgress, TransferReport};
+use althing_backup::manifest::Mark;
+use axum::routing::get;
+use axum::{Json, Router};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::net::TcpListener;
+
+use crate::error::TransferError;
+
+/// By the ids of keyspaces.
+#[derive(Default)]
+pub(super) struct FollowerState {
+    /// The newest saved point of each that is being followed.
+    pub(super) saved: BTreeMap<u32, Mark>,
+    /// Up to when each can be restored. An idle one gets further only by a checkpoint.
+    pub(super) until: BTreeMap<u32, u64>,
+    /// When its oldest backup was made.
+    pub(super) from: BTreeMap<u32, u64>,
+    /// Id of the cluster, once a keyspace has told it.
+    pub(super) cluster: String,
+    /// Why one keeps failing.
+    pub(super) failures: BTreeMap<u32, String>,
+    /// Another cluster writes to the location too.
+    pub(super) conflict: Option<String>,
+}
+
+impl FollowerState {
+    /// Notes a saved point, and returns whether it is the keyspace's first.
+    pub(super) fn save(&mut self, id: u32, mark: Mark) -> bool {
+        let before = self.saved.insert(id, mark);
+        if before.is_none_or(|before| before.revision != mark.revision) {
+            self.extend(id, mark.time);
+        }
+        before.is_none()
+    }
+
+    pub(super) fn extend(&mut self, id: u32, time: u64) {
+        let until = self.until.entry(id).or_default();
+        *until = time.max(*until);
+    }
+
+    pub(super) fn retain(&mut self, stays: impl Fn(u32) -> bool) {
+        self.saved.retain(|id, _| stays(*id));
+        self.until.retain(|id, _| stays(*id));
+        self.from.retain(|id, _| stays(*id));
+        self.failures.retain(|id, _| stays(*id));
+    }
+}
+
+/// Clones share it.
+#[derive(Clone, Default)]
+pub(super) struct FollowerStatus(Arc<Mutex<FollowerState>>);
+
+impl FollowerStatus {
+    pub(super) fn state(&self) -> MutexGuard<'_, FollowerState> {
+        self.0.lock()
+    }
+
+    fn report(&self, all_keyspaces: bool) -> TransferReport {
+        let state = self.state();
+        let newest = state.saved.values().max_by_key(|mark| mark.time);
+        let keyspace = |id: &u32| {
+            let progress = KeyspaceProgress {
+                from: state.from.get(id).copied(),
+                until: state.until.get(id).copied(),
+                failure: state.failures.get(id).cloned(),
+            };
+            (*id, progress)
+        };
+        let healthy = state.saved.keys().filter(|id| !state.failures.contains_key(id));
+        TransferReport {
+            keyspace_ids: state.saved.keys().copied().collect(),
+            failure: state.failures.values().next().cloned(),
+            conflict: state.conflict.clone(),
+            until: healthy.filter_map(|id| state.until.get(id)).max().copied(),
+            revision: newest.filter(|_| !all_keyspaces).map(|mark| mark.revision),
+            keyspaces: state.until.keys().chain(state.failures.keys()).map(keyspace).collect(),
+            ..TransferReport::default()
+        }
+    }
+
+    /// Serves it until the process ends, if there is a port.
+    pub(super) async fn start(port: Option<u16>, all_keyspaces: bool) -> Result<Self, TransferError> {
+        let status = Self::default();
+        let Some(port) = port else { return Ok(status) };
+        // The first takes both families, unless the kernel has no IPv6.
+        let any: [SocketAddr; 2] = [
+            (Ipv6Addr::UNSPECIFIED, port).into(),
+            (Ipv4Addr::UNSPECIFIED, port).into(),
+        ];
+        let listener = TcpListener::bind(&any[..]).await;
+        let listener =
+            listener.map_err(|error| TransferError::new(format!("cannot serve on --status-port {port}: {error}")))?;
+        let served = status.clone();
+        let routes = Router::new().route(
+            "/",
+            get(move || async move { Json(served.report(all_keyspaces).to_json()) }),
+        );
+        tokio::spawn(axum::serve(listener, routes).into_future());
+        Ok(status)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_failure_marks_one_keyspace_and_an_idle_one_advances_by_its_checkpoint() {
+        let status = FollowerStatus::default();
+        status.state().failures.insert(2, "broken".to_owned());
+        for time in [100, 110] {
+            status.state().save(1, Mark { time, revision: 5 });
+            assert_eq!(status.report(true).to_json()["until"], 100);
+        }
+        status.state().extend(1, 110);
+        let keyspaces = &status.report(true).to_json()["keyspaces"];
+        assert_eq!(keyspaces["1"], json!({"from": null, "until": 110, "failure": null}));
+        assert_eq!(keyspaces["2"]["failure"], "broken");
+    }
+}

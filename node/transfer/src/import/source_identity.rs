@@ -1,0 +1,46 @@
+//! Notices that another etcd answers at the address of the one that is followed.
+
+use std::time::Duration;
+
+use althing_backup::Source;
+use althing_backup::source::etcd::EtcdSource;
+use althing_backup::work::witness::Witness;
+
+use crate::error::TransferError;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The etcd as it was when its keys had been read.
+pub(crate) struct SourceIdentity<'a> {
+    pub(crate) source: &'a EtcdSource,
+    pub(crate) cluster: String,
+    pub(crate) witness: Option<Witness>,
+    pub(crate) through: i64,
+    /// How to begin anew.
+    pub(crate) advice: &'a str,
+}
+
+impl SourceIdentity<'_> {
+    pub(crate) async fn check(&self) -> Result<(), TransferError> {
+        let mut is_other = self.source.head().await?.cluster != self.cluster;
+        if let Some(witness) = self.witness.as_ref().filter(|_| !is_other) {
+            is_other = witness.contradicts(self.source, self.through).await?;
+        }
+        if is_other {
+            return Err(TransferError::new(format!(
+                "another etcd answers at this address than the one that the import has read\n  check the address, and {}",
+                self.advice
+            )));
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn until_lost(&self) -> TransferError {
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            if let Err(failure) = self.check().await {
+                return failure;
+            }
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! Moves a tenant in from an etcd. Its keyspace refuses clients until the switch, and the load's note has the fence.
+
+use std::time::Duration;
+
+use althing_admin::migration::{MigrationProgress, PreparationAction};
+use althing_admin::staging::{FreezeRequest, StageRequest};
+use althing_admin::tenants::{OrderState, TenantPhase};
+use althing_admin::transfer::TransferReport;
+use althing_backup::source::etcd::EtcdSource;
+use althing_backup::source::fence::{EtcdFence, FenceRecord};
+use althing_backup::source::lease_keeper::LeaseKeeper;
+use althing_backup::{Revision, Source};
+use althing_proto::connect::Unreachable;
+use serde_json::json;
+use tracing::info;
+
+use super::copy::ReadyCopy;
+use super::{Migration, SwitchNote, of_other_source, report};
+use crate::error::{FailureKind, TransferError};
+use crate::frontend::{SILENT_ETCD, say_if_slow};
+use crate::import::EtcdOptions;
+use crate::import::cutover::{LaterWrites, announcement, raise_checked};
+use crate::import::examination::Examination;
+use crate::stages::swap_unsaved;
+
+/// With the undoing of a switch, shorter than the grace period of a migration's pod.
+const FENCE_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Migration<'_> {
+    async fn etcd(&self, from: &EtcdOptions) -> Result<EtcdSource, TransferError> {
+        from.connect(from.addresses.clone()).await.map_err(|error| {
+            let FailureKind::Unreachable(Unreachable { causes }) = &error.kind else {
+                return error;
+            };
+            TransferError::new(format!(
+                "the etcd accepts no connection; check its address, and the files of CA, certificate and key: {}",
+                causes.join("; ")
+            ))
+        })
+    }
+
+    /// Whether the etcd is known to refuse the tenant's writes.
+    pub(super) async fn is_fenced(&self, from: &EtcdOptions) -> bool {
+        let plan = async { EtcdFence::plan(&self.etcd(from).await.ok()?).await.ok() };
+        matches!(tokio::time::timeout(FENCE_CHECK_TIMEOUT, plan).await, Ok(Some(fence)) if fence.is_redundant())
+    }
+
+    /// Aborts a prepared load, and lifts its fence, unless it is swapped in.
+    pub(super) async fn lift(
+        &self,
+        from: &EtcdOptions,
+        load: u32,
+        cluster: &str,
+        fence: FenceRecord,
+    ) -> Result<(), TransferError> {
+        let state = self.target.prepare(PreparationAction::Abort(load)).await?;
+        if state.load.is_some_and(|aborted| aborted.id == load) && fence != FenceRecord::default() {
+            let source = self.etcd(from).await?;
+            if source.head().await?.cluster != cluster {
+                return Err(of_other_source(cluster));
+            }
+            EtcdFence::recorded(&source, fence).lift().await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn import(&self, from: &EtcdOptions) -> Result<TransferReport, TransferError> {
+        let (keyspace, state) = (&self.endpoints.keyspace, self.target.migration().await?);
+        let serves = state
+            .tenant
+            .as_ref()
+            .is_some_and(|tenant| tenant.phase == TenantPhase::Live);
+        if serves && state.loaded_revision > 0 && !self.is_in(&state, OrderState::Done) {
+            return Err(TransferError::new(format!(
+                "{keyspace} has had keys: it serves those that were loaded up to revision {}\n  \
+                 if an earlier run of this migration has loaded them, it is complete; otherwise name a new keyspace",
+                state.loaded_revision
+            )));
+        }
+        // An order is tried until its mistakes are corrected, and no client may write meanwhile.
+        if self.request.order.is_some() && !self.is_in(&state, OrderState::Done) {
+            self.close().await?;
+        }
+        let source = self.etcd(from).await?;
+        let (revision, progress) = if self.is_in(&state, OrderState::Done) {
+            (Revision(state.loaded_revision), None)
+        } else {
+            self.take_over(from, &source)
+                .await
+                .map(|(revision, progress)| (revision, Some(progress)))?
+        };
+        if !self.request.watch_source.is_zero() {
+            info!(
+                "{keyspace} serves; the etcd is watched for {} s",
+                self.request.watch_source.as_secs()
+            );
+        }
+        let until = tokio::time::sleep(self.request.watch_source);
+        let later_writes = LaterWrites::find(&source, revision, until, true).await;
+        let sentence = format!(
+            "{keyspace} has the keys and leases of the etcd, but not its users, and goes on from revision {revision}"
+        );
+        let report = TransferReport {
+            revision: Some(revision.0),
+            fenced: Some(from.fence),
+            changes: progress.map(|progress| progress.changes),
+            bytes: progress.map(|progress| progress.bytes),
+            compared: progress.map(|progress| progress.compared),
+            later_writes: later_writes.count(),
+            ..report(keyspace, true, sentence)
+        };
+        // A Job that fails would start again for ever. The operator fails the migration by this report.
+        if let Some(loss) = later_writes.loss().filter(|_| self.request.order.is_some()) {
+            info!("{loss}");
+            return Ok(report);
+        }
+        later_writes.conclude(report)
+    }
+
+    /// Returns the id of the keyspace, which now refuses clients.
+    async fn close(&self) -> Result<u32, TransferError> {
+        let mut layout = self
+            .target
+            .status()
+            .await?
+            .map_or_else(|| self.target.request.clone(), |keyspace| keyspace.settings());
+        layout.port = self.request.port.or(layout.port);
+        Ok(self.target.close(layout, None).await?.id)
+    }
+
+    async fn take_over(
+        &self,
+        from: &EtcdOptions,
+        source: &EtcdSource,
+    ) -> Result<(Revision, MigrationProgress), TransferError> {
+        let (keyspace, head) = (
+            &self.endpoints.keyspace,
+            say_if_slow(source.preflight(), SILENT_ETCD).await?,
+        );
+        if head.keyspace_id.is_some() {
+            return Err(TransferError::refusal(
+                "the source is no etcd, but a keyspace of Althing\n  name its cluster, with --from-cluster or --from-admin",
+            ));
+        }
+        let plan_fence = async || {
+            if from.fence {
+                EtcdFence::plan(source).await
+            } else {
+                Ok(EtcdFence::recorded(source, FenceRecord::default()))
+            }
+        };
+        let examination = Examination {
+            source,
+            etcd: from,
+            target: &self.target,
+        };
+        let mut request = StageRequest {
+            needs_login: examination.run().await?,
+            ..StageRequest::default()
+        };
+        plan_fence().await?;
+
+        request.replaces = Some(self.close().await?);
+        let switch = async |ReadyCopy {
+                                mut work, stage, load, ..
+                            }: ReadyCopy<'_>| {
+            let fence = plan_fence().await?;
+            let note = json!(SwitchNote::Etcd {
+                id: head.cluster.clone(),
+                fence: fence.record()
+            })
+            .to_string();
+            self.target
+                .prepare(PreparationAction::Prepare {
+                    id: load,
+                    note,
+                    layout: None,
+                })
+                .await?;
+            if from.fence {
+                info!("{}", announcement(&fence));
+                self.lease_keeper
+                    .get_or_init(|| LeaseKeeper::start(source, work.leases(), work.through()));
+            }
+            raise_checked(&fence).await?;
+            work.hurry().await?;
+            work.finish().await?;
+            let freeze = FreezeRequest {
+                keep_users: true,
+                ..FreezeRequest::default()
+            };
+            swap_unsaved(stage, freeze, keyspace).await
+        };
+        self.copy(source, request, Some(&examination), switch).await
+    }
+}
