@@ -9,7 +9,7 @@ use althing_node::storage::identity::Claim;
 use althing_raft::entry::{ConfigState, Entry, HardState, Payload, SnapshotMeta};
 use althing_raft::ids::{GroupId, Index, LogPosition, Term};
 use althing_raft::io::Start;
-use althing_routing::member_info::MemberInfo;
+use althing_routing::replicas::member_info::MemberInfo;
 use althing_shard::envelope::{BootNonce, Envelope};
 use althing_store::codec::encode_command;
 use althing_store::ops::{Command, Put};

@@ -1,7 +1,7 @@
 //! Which member this node is, in which cluster, and where others reach it.
 
 use althing_raft::ids::MemberId;
-use althing_routing::member_info::MemberInfo;
+use althing_routing::replicas::member_info::MemberInfo;
 use althing_shard::frame::{PREVIOUS_PROTOCOL_VERSION, PROTOCOL_VERSION};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};

@@ -46,7 +46,7 @@ pub(crate) fn connector(identity: Option<&Identity>) -> Result<AdminConnector, S
         None => builder,
     })?;
     connector.timeouts = TIMEOUTS;
-    connector.sender = |request| Box::pin(crate::telemetry::send(request));
+    connector.sender = |request| Box::pin(crate::runtime::telemetry::send(request));
     Ok(connector)
 }
 

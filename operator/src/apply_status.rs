@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use crate::apply::namespace_of;
+use crate::cluster::apply::namespace_of;
 use crate::context::Context;
 
 /// Whether a status may be written over a change that the controller has not seen.

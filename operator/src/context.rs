@@ -12,15 +12,15 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::backup::{RecordedOrders, TenantBackups};
 use crate::certificates::Standing;
+use crate::cluster::memory::Memory;
+use crate::cluster::withdrawal::{KeyspaceSlice, WithdrawalNotes};
 use crate::layout::{Checked, DeclaredLayout, KeyspaceService, LayoutCache};
-use crate::leader_election::LeaseObservation;
-use crate::memory::Memory;
 use crate::metrics::{KeyspaceAvailability, Metrics};
+use crate::runtime::leader_election::LeaseObservation;
+use crate::runtime::watch_store::WatchStore;
 use crate::secret_watch::SecretWatch;
 use crate::settings::Settings;
 use crate::tenant_mark::TenantMark;
-use crate::watch_store::WatchStore;
-use crate::withdrawal::{KeyspaceSlice, WithdrawalNotes};
 
 /// The wait after the first failure.
 const FIRST_RETRY: Duration = Duration::from_secs(1);

@@ -9,8 +9,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::runtime::events::{Event, EventType};
 use kube::{Resource, ResourceExt};
 
+use crate::cluster::outcome::Refusal;
 use crate::context::Context;
-use crate::outcome::Refusal;
 
 /// The longest note of an event (events.k8s.io/v1), in bytes.
 const MAX_NOTE: usize = 1024;

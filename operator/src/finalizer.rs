@@ -9,7 +9,7 @@ use kube::{Api, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use crate::apply::namespace_of;
+use crate::cluster::apply::namespace_of;
 use crate::context::Context;
 use crate::error::{Error, is_not_found};
 

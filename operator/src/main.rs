@@ -13,50 +13,25 @@
 )]
 
 mod admin;
-mod apply;
 mod apply_status;
 mod assigned_ports;
 mod backup;
-mod build;
 mod certificates;
-mod cluster_controller;
+mod cluster;
 mod context;
-mod dry_run;
 mod error;
 mod events;
-mod execute;
-mod fair_queue;
 mod finalizer;
-mod health;
-mod installation;
 mod layout;
-mod leader_election;
-mod member_sets;
-mod memory;
 mod metrics;
-mod observe;
-mod outcome;
 mod ownership;
-mod placement;
-mod platform;
-#[cfg(test)]
-mod rbac;
 mod recovery;
-mod rejected_image;
-mod run;
+mod runtime;
 mod secret_watch;
-mod serve;
-mod served;
 mod settings;
-mod telemetry;
 mod tenant_mark;
 #[cfg(test)]
 mod tests;
-mod turn;
-mod update_status;
-mod upkeep;
-mod watch_store;
-mod withdrawal;
 
 use std::process::ExitCode;
 
@@ -98,8 +73,8 @@ async fn main() -> ExitCode {
         }));
         fail::FailScenario::setup()
     });
-    let outcome = run::run(settings).await;
-    telemetry::stop();
+    let outcome = runtime::run::run(settings).await;
+    runtime::telemetry::stop();
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -464,7 +464,7 @@ fn step_labels(namespace: &str, name: &str, step: &str) -> StepLabels {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::build::fixtures::raw;
+    use crate::cluster::build::fixtures::raw;
     use serde_json::json;
 
     /// `e2e/compat` compares the types and labels in this file with those of releases.

@@ -10,7 +10,7 @@ use kube::runtime::watcher::Event;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
-use crate::apply::namespace_of;
+use crate::cluster::apply::namespace_of;
 
 /// Namespace and name.
 type ObjectName = (String, String);

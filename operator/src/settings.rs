@@ -201,7 +201,7 @@ impl Settings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::build::fixtures::valid;
+    use crate::cluster::build::fixtures::valid;
     use serde_json::json;
 
     fn settings(arguments: &[&str]) -> Settings {

@@ -10,7 +10,7 @@ use kube::core::PartialObjectMeta;
 use kube::{Resource, ResourceExt};
 
 use crate::ownership::has_owner;
-use crate::watch_store::Summary;
+use crate::runtime::watch_store::Summary;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct TenantMark {

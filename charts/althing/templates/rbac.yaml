@@ -1,4 +1,4 @@
-{{- /* All rights of the operator. operator/src/rbac.rs has the same list, and a test compares the two. */}}
+{{- /* All rights of the operator. operator/src/runtime/rbac.rs has the same list, and a test compares the two. */}}
 {{- define "althing.rules" }}
 - apiGroups: [""]
   resources: [configmaps, serviceaccounts, services]

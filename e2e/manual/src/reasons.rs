@@ -21,8 +21,8 @@ const SOURCES: [&str; 4] = [
 ];
 /// Modules that write no status; their literals are Kubernetes' own.
 const SKIPPED: [&str; 4] = [
-    "operator/src/build",
-    "operator/src/observe",
+    "operator/src/cluster/build",
+    "operator/src/cluster/observe",
     "operator/src/settings.rs",
     "operator/src/tests",
 ];

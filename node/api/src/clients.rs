@@ -1,7 +1,7 @@
 //! The watches and leases that each client has at this member. They help to find a client that has too many.
 
-use crate::client_certificate::CommonName;
-use crate::virtual_hosts::ClientAddress;
+use crate::auth::client_certificate::CommonName;
+use crate::connection::virtual_hosts::ClientAddress;
 use http::Extensions;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;

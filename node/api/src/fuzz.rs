@@ -1,7 +1,7 @@
 //! The entry points of the fuzz targets `http2` and `hpack`. Both parsers read what a client sends before any login.
 
-use crate::authority::{HELD_BYTES_MAX, is_host, rewritten};
-use crate::hpack::Reader;
+use crate::connection::authority::{HELD_BYTES_MAX, is_host, rewritten};
+use crate::connection::hpack::Reader;
 
 /// The first byte is the length of the pieces in which the rest arrives, as a connection. Says whether that is rewritten.
 ///

@@ -12,13 +12,13 @@ mod json;
 mod messages;
 mod methods;
 
-use crate::admission::{Entered, Metered, pause, turn_of};
+use crate::connection::request_body::{RequestBody, pass_over};
 use crate::errors::deadline_passed;
 use crate::keyspace::{Admission, ResponseMemory};
+use crate::limits::admission::{Entered, Metered, pause, turn_of};
+use crate::limits::request_memory::{ARRIVAL_TIMEOUT, OPERATION_BYTES, RequestRoom, SMALL_MESSAGE_BYTES};
+use crate::limits::response_permit::ResponsePlace;
 use crate::observe::Observed;
-use crate::request_body::{RequestBody, pass_over};
-use crate::request_room::{ARRIVAL_TIMEOUT, OPERATION_BYTES, RequestRoom, SMALL_MESSAGE_BYTES};
-use crate::response_place::ResponsePlace;
 use crate::services::until;
 use crate::unary;
 use axum::body::BodyDataStream;

@@ -2,10 +2,10 @@
 //! `/readyz`, `/version` and `/metrics`, with the answers of etcd 3.7. None of them needs a login, so requests that come
 //! together share one look. Only `/metrics` is refused to clients whose certificate is for a single keyspace.
 
-use crate::client_certificate::{CommonName, user_and_keyspace};
+use crate::auth::client_certificate::{CommonName, user_and_keyspace};
 use crate::errors::{access_refused, status_of};
 use crate::keyspace::{Alarm, Consistency, Keyspace, KeyspaceError};
-use crate::one_look::OneLook;
+use crate::limits::probe_sharing::OneLook;
 use crate::render::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
 use althing_exposition::MetricsFormat;
 use althing_kv::AccessError;

@@ -343,7 +343,7 @@ pub trait Auth: Send + Sync + 'static {
     /// Returns the users to a client that may do this, with every change that was acknowledged before. The returned users
     /// decide about it: a moment earlier there may have been none, and then everything was permitted.
     ///
-    /// This default is that of a keyspace which does not know its clients. `crate::access` hands it only requests of clients
+    /// This default is that of a keyspace which does not know its clients. `crate::auth::access` hands it only requests of clients
     /// that need not log in. If they have to by now, it refuses, and the client asks again.
     async fn users_for(&self, _asked: althing_auth::Request<'_>) -> Result<Arc<AuthState>, KeyspaceError> {
         let users = self.users(Consistency::Linearizable).await?;
@@ -364,7 +364,7 @@ pub trait Auth: Send + Sync + 'static {
     }
 
     /// Refuses a client that may not do this, for calls that ask the keyspace for nothing else. What serves all clients
-    /// refuses none: `crate::access` gives each client a keyspace that does.
+    /// refuses none: `crate::auth::access` gives each client a keyspace that does.
     async fn check(&self, _asked: althing_auth::Request<'_>, _consistency: Consistency) -> Result<(), KeyspaceError> {
         Ok(())
     }

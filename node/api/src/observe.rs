@@ -1,13 +1,14 @@
 //! Metrics and tracing of requests: each request has one call of the node's [`Observer`] and one span.
 
-use crate::admission::{Entered, PlatformRequest, beyond_share, turn_of};
-use crate::arrival::Arrivals;
 use crate::errors::message_too_large;
 use crate::keyspace::{Admission, MemoryHold};
+use crate::limits::admission::{Entered, PlatformRequest, beyond_share, turn_of};
+use crate::limits::arrival::Arrivals;
+use crate::limits::request_memory::RequestRoom;
+use crate::limits::response_permit::ResponsePlace;
+use crate::limits::stream_backlog;
 use crate::observation::RequestObservation;
-use crate::request_room::RequestRoom;
-use crate::response_place::ResponsePlace;
-use crate::{stream_backlog, unary};
+use crate::unary;
 use bytes::Bytes;
 use futures::StreamExt;
 use http::{HeaderMap, Request, Response};

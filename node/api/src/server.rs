@@ -1,36 +1,36 @@
 //! Serves all services of a keyspace on one port.
 
-use crate::access::Gate;
-use crate::admission::{Entered, Metered, PlatformRequest, Strangers, pause, turn};
-use crate::audit::calls::refused_certificate;
-use crate::authority::AnyAuthority;
-use crate::client_certificate::CommonName;
+use crate::auth::access::Gate;
+use crate::auth::audit::calls::refused_certificate;
+use crate::auth::client_certificate::CommonName;
+use crate::auth::logins::LoginSettings;
 use crate::clients::Clients;
+use crate::connection::authority::AnyAuthority;
+use crate::connection::origins::{self, Origins};
+use crate::connection::read_yield::YieldingSocket;
+use crate::connection::request_body::RequestBody;
+use crate::connection::scheduling::{ConnectionKeyspace, ConnectionScheduler, RequestExecutor};
+use crate::connection::virtual_hosts::PortService;
+use crate::connection::write_coalescer::{DelayedPongs, WriteCoalescer};
 use crate::gateway;
 use crate::health::{self, HealthSwitch};
 use crate::keyspace::{Admission, Keyspace, MemoryHold};
-use crate::logins::LoginSettings;
+use crate::limits::admission::{Entered, Metered, PlatformRequest, Strangers, pause, turn};
+use crate::limits::exemptions;
+use crate::limits::request_memory::RequestRoom;
+use crate::limits::response_permit::ResponsePlace;
+use crate::limits::unsent::{ResponseCopies, UnsentPieces};
 use crate::observation::RequestObservation;
 use crate::observe::{ObserveLayer, Observed, Observer, method_of};
-use crate::origins::{self, Origins};
 use crate::pb::etcdserverpb::kv_server::Kv;
 use crate::pb::etcdserverpb::{auth_server, cluster_server, kv_server, lease_server, maintenance_server};
 use crate::pb::v3electionpb::election_server::ElectionServer;
 use crate::pb::v3lockpb::lock_server::LockServer;
-use crate::read_turns::YieldingSocket;
-use crate::request_body::RequestBody;
-use crate::request_room::RequestRoom;
-use crate::response_place::ResponsePlace;
-use crate::scheduling::{ConnectionKeyspace, ConnectionScheduler, RequestExecutor};
 use crate::services::{
     AuthService, Closing, ClusterService, ElectionService, KvService, LeaseService, LockService, MaintenanceService,
     WatchService,
 };
-use crate::spared;
 use crate::unary::{self, Answer};
-use crate::unsent::{ResponseCopies, UnsentPieces};
-use crate::virtual_hosts::PortService;
-use crate::write_coalescer::{DelayedPongs, WriteCoalescer};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use futures::stream::FuturesUnordered;
@@ -591,7 +591,7 @@ impl ClientServer {
                 let kv = &services.kv;
                 match call {
                     Call::Range => {
-                        run(request, services, method, timeout, Some(spared::range), |request| {
+                        run(request, services, method, timeout, Some(exemptions::range), |request| {
                             kv.range(request)
                         })
                         .await
@@ -604,7 +604,7 @@ impl ClientServer {
                         .await
                     }
                     Call::Txn => {
-                        run(request, services, method, timeout, Some(spared::txn), |request| {
+                        run(request, services, method, timeout, Some(exemptions::txn), |request| {
                             kv.txn(request)
                         })
                         .await
@@ -628,10 +628,10 @@ async fn read_spared<In: prost::Message + Default + 'static>(
     admission: &dyn Admission,
     method: &str,
     room: &mut RequestRoom,
-    rule: spared::Rule<In>,
+    rule: exemptions::Rule<In>,
 ) -> Option<((tonic::Request<In>, usize), Duration)> {
-    let read = unary::read(request, spared::BYTES_MAX, method, room);
-    let (request, bytes) = unary::in_time(Ok(Some(spared::ARRIVAL_TIMEOUT)), read).await.ok()?;
+    let read = unary::read(request, exemptions::BYTES_MAX, method, room);
+    let (request, bytes) = unary::in_time(Ok(Some(exemptions::ARRIVAL_TIMEOUT)), read).await.ok()?;
     let wait = rule(request.get_ref(), admission)?;
     Some(((request, bytes), wait))
 }
@@ -642,7 +642,7 @@ async fn run<In, Out, F>(
     services: &Services,
     method: &str,
     timeout: Result<Option<Duration>, Status>,
-    rule: Option<spared::Rule<In>>,
+    rule: Option<exemptions::Rule<In>>,
     work: impl FnOnce(tonic::Request<In>) -> F,
 ) -> (http::Response<Answer>, Code, Option<ResponsePlace>)
 where

@@ -1,5 +1,5 @@
 //! The gRPC services: each parses the request, calls the keyspace, and renders the answer. They get the keyspace from
-//! [`crate::access::Gate`] only, which has it check what the client may do.
+//! [`crate::auth::access::Gate`] only, which has it check what the client may do.
 
 mod auth;
 mod chunks;

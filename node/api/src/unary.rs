@@ -4,13 +4,13 @@
 //! third of a call's processor time. This module implements the same protocol (gRPC over HTTP/2, PROTOCOL-HTTP2.md) for
 //! the simple case; compressed messages and all other calls go to tonic.
 
-use crate::admission::PIECE_BYTES;
 use crate::errors::{RequestError, deadline_passed, message_too_large};
 use crate::keyspace::Admission;
+use crate::limits::admission::PIECE_BYTES;
+use crate::limits::request_memory::{ARRIVAL_TIMEOUT, RequestRoom, SMALL_MESSAGE_BYTES, decoded_bytes};
+use crate::limits::unsent::EncodedHold;
 use crate::pb::etcdserverpb::RangeResponse;
 use crate::pb::mvccpb::KeyValue;
-use crate::request_room::{ARRIVAL_TIMEOUT, RequestRoom, SMALL_MESSAGE_BYTES, decoded_bytes};
-use crate::unsent::EncodedHold;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use data_encoding::HEXLOWER_PERMISSIVE;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header};

@@ -5,7 +5,7 @@ mod keys;
 
 use crate::support::users::{Guarded, add_users, change, get, guard, log_in, put, with};
 use crate::support::{Local, Running, lock, start_as};
-use althing_api::jwt::{Jwt, JwtClaims, JwtError, SIGN_METHODS};
+use althing_api::auth::jwt::{Jwt, JwtClaims, JwtError, SIGN_METHODS};
 use althing_api::keyspace::AuthCommand;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::{LoginSettings, ServerSettings, Tokens};

@@ -11,8 +11,8 @@
 
 use althing_raft::ids::{GroupId, MemberId, Now};
 use althing_raft::io::{Config, RequestId, Role, Start};
-use althing_routing::apply::{Batch, cut};
-use althing_routing::lock_queues::LockQueues;
+use althing_routing::keyspace::lock_queues::LockQueues;
+use althing_routing::replicas::apply::{Batch, cut};
 use althing_shard::envelope::{self, BootNonce};
 use althing_shard::frame::{Frame, HEADER_BYTES, Header, messages_to_frames};
 use althing_shard::lessor::Lessor;

@@ -5,13 +5,16 @@
 //! they are copied several times.
 
 mod access;
+pub(crate) mod access_floor;
 mod auth;
 pub(crate) mod contention;
+pub mod cross_shard;
 mod freeze;
 mod hash;
 mod headers;
 mod leases;
 mod load;
+pub mod lock_queues;
 mod pages;
 pub(crate) mod quota;
 mod staged;
@@ -19,24 +22,24 @@ mod terms;
 
 pub use terms::{LoggedTerms, publish_terms};
 
-use crate::cross_shard::CrossShard;
-use crate::encoding::encoded;
-use crate::forwarding::RequestForwarder;
 use crate::health::{defers_to_peers, serves};
+use crate::keyspace::cross_shard::CrossShard;
 use crate::leases::renewals::Renewals;
-use crate::local::LocalReplicas;
-use crate::message::{ReadTerms, ShardRequest};
+use crate::limits::tenants::Tenant;
+use crate::limits::tenants::memory::{MemoryAccount, MemoryUse};
+use crate::limits::write_admission::{WAIT_MIN, WriteAdmission, WriteCost, admitted_within};
 use crate::platform::Platform;
-use crate::replica_query;
+use crate::replicas::encoding::encoded;
+use crate::replicas::local::LocalReplicas;
 use crate::request_layer::RequestLayer;
-use crate::retry::RetryState;
-use crate::settled_reads::SettledReads;
-use crate::shard_client::ShardClient;
+use crate::revisions::settled_reads::SettledReads;
+use crate::rpc::forwarding::RequestForwarder;
+use crate::rpc::message::{ReadTerms, ShardRequest};
+use crate::rpc::replica_query;
+use crate::rpc::retry::RetryState;
+use crate::rpc::shard_client::ShardClient;
 use crate::shard_map::ShardMapCache;
-use crate::tenants::Tenant;
-use crate::tenants::memory::{MemoryAccount, MemoryUse};
 use crate::watch::{WatchSession, Watches};
-use crate::write_admission::{WAIT_MIN, WriteAdmission, WriteCost, admitted_within};
 use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_raft::io::Role;
 use althing_raft::mutant::Mutant;

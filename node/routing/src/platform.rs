@@ -7,13 +7,13 @@
 
 use crate::health::{MemberHealth, MemberVitals};
 use crate::keyspace::COMMAND_BYTES_MAX;
-use crate::lifecycle::{LifecycleError, ReplicaRegister};
-use crate::lock_queues::LockQueues;
-use crate::message::{ShardMessageError, ShardRequest, ShardResponse};
-use crate::replica_command::ViewDto;
+use crate::keyspace::lock_queues::LockQueues;
+use crate::limits::tenants::Tenants;
+use crate::replicas::lifecycle::{LifecycleError, ReplicaRegister};
+use crate::rpc::message::{ShardMessageError, ShardRequest, ShardResponse};
+use crate::rpc::replica_command::ViewDto;
 use crate::shard_map::ShardMapError;
 use crate::task::Task;
-use crate::tenants::Tenants;
 use crate::watch::Feeds;
 use althing_raft::entry::{ConfigState, ConfigStep, SnapshotMeta};
 use althing_raft::ids::{GroupId, Index, LogPosition, MemberId, Now};
@@ -220,7 +220,7 @@ pub trait Replicas: Sized {
         None
     }
 
-    /// See [`crate::group_status::GroupStatus::member_removals`].
+    /// See [`crate::replicas::group_status::GroupStatus::member_removals`].
     fn member_removals(&self) -> u64 {
         0
     }
@@ -247,7 +247,7 @@ pub trait Replicas: Sized {
     /// The state machine of a group; `None` if it has no replica here.
     fn store(&self, group: GroupId) -> Option<Arc<Store<Self>>>;
 
-    /// Whether that state machine must answer nothing: it is damaged, or waits for a snapshot ([`crate::rebuild`]).
+    /// Whether that state machine must answer nothing: it is damaged, or waits for a snapshot ([`crate::replicas::rebuild`]).
     fn lacks_state(&self, _group: GroupId) -> bool {
         false
     }
@@ -326,7 +326,7 @@ pub trait Replicas: Sized {
 }
 
 /// What the scheduler needs of a member: reports, and the single steps by which replicas come and go. Their order is in
-/// [`crate::lifecycle`].
+/// [`crate::replicas::lifecycle`].
 pub trait Lifecycle: Replicas {
     /// The member's name, addresses and labels, without its groups.
     fn about(&self) -> ViewDto;

@@ -1,22 +1,22 @@
 //! Everything that a member routes requests with.
 
-use crate::cross_shard::CrossShard;
-use crate::forwarding::RequestForwarder;
 use crate::health::defers_to_peers;
+use crate::keyspace::cross_shard::CrossShard;
 use crate::leases::lessors::Lessors;
 use crate::leases::message::LeaseRequest;
 use crate::leases::renewals::Renewals;
-use crate::local::{LocalReplicas, executed, refused};
-use crate::message::{ReadTerms, ShardRequest, ShardResponse};
+use crate::limits::tenants::memory::Reservation;
+use crate::limits::write_admission::{WriteAdmission, WriteCost, admitted_within};
 use crate::platform::Platform;
-use crate::sequencers::Sequencers;
-use crate::settled_reads::SettledReads;
-use crate::shard_client::ShardClient;
+use crate::replicas::local::{LocalReplicas, executed, refused};
+use crate::revisions::sequencers::Sequencers;
+use crate::revisions::settled_reads::SettledReads;
+use crate::revisions::shared_allocations::SharedAllocations;
+use crate::rpc::forwarding::RequestForwarder;
+use crate::rpc::message::{ReadTerms, ShardRequest, ShardResponse};
+use crate::rpc::shard_client::ShardClient;
 use crate::shard_map::ShardMapCache;
-use crate::shared_allocations::SharedAllocations;
-use crate::tenants::memory::Reservation;
 use crate::watch::Watches;
-use crate::write_admission::{WriteAdmission, WriteCost, admitted_within};
 use althing_raft::ids::GroupId;
 use althing_shard::{AllocationId, Event};
 use althing_store::KeyspaceError;
@@ -108,7 +108,7 @@ impl<P: Platform> RequestLayer<P> {
     }
 
     /// Answers a request of a member on behalf of its clients. Commands about replicas are for
-    /// [`crate::replica_service::ReplicaService`].
+    /// [`crate::rpc::replica_service::ReplicaService`].
     pub async fn answer(&self, request: ShardRequest) -> ShardResponse {
         if let Some(refusal) = self.refusal(&request) {
             return executed(Err(refusal));

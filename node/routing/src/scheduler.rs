@@ -4,17 +4,23 @@
 //! A round waits only briefly for a member. Reports and steps that take longer go on beside the next rounds, which do
 //! not begin them again. So a slow member delays only the shards that need it.
 
-use crate::address_reports::AddressReports;
-use crate::encoding::encoded;
-use crate::local::LocalReplicas;
-use crate::member_info::MemberInfo;
+pub(crate) mod address_reports;
+pub mod auto_compaction;
+pub(crate) mod report;
+pub(crate) mod running_tasks;
+pub(crate) mod step;
+
 use crate::platform::{Env, GroupRequest, Platform, PlatformEvent};
 use crate::queue::{FairLock, within};
-use crate::replica_command::{ReplicaCommand, ReplicaReport, ViewDto, send_command};
+use crate::replicas::encoding::encoded;
+use crate::replicas::local::LocalReplicas;
+use crate::replicas::member_info::MemberInfo;
 use crate::request_layer::RequestLayer;
-use crate::running_tasks::RunningTasks;
+use crate::rpc::replica_command::{ReplicaCommand, ReplicaReport, ViewDto, send_command};
+use crate::scheduler::address_reports::AddressReports;
+use crate::scheduler::running_tasks::RunningTasks;
+use crate::scheduler::step::carry_out;
 use crate::shard_map::{ShardMap, ShardMapCache, ShardMapError};
-use crate::step::carry_out;
 use crate::task::{Task, Work};
 use althing_raft::entry::ConfigStep;
 use althing_raft::ids::{GroupId, MemberId, Now, Term};

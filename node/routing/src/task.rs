@@ -3,21 +3,21 @@
 //! It is an enum instead of futures that are handed over, because a future of generic code cannot say that it is `Send`
 //! (see [`crate::platform`]).
 
-use crate::cross_shard::{CrossShard, LimitRefusal, WriteAnswer};
-use crate::forwarding::{PendingCall, RequestForwarder};
 use crate::health::probe;
 use crate::keyspace::contention::ContendedKeys;
+use crate::keyspace::cross_shard::{CrossShard, LimitRefusal, WriteAnswer};
 use crate::leases::LeaseWork;
-use crate::lifecycle::campaign;
-use crate::newest_revision::{NewestRevisions, Question};
 use crate::platform::Platform;
 use crate::queue::Queue;
-use crate::running_tasks::ResultSender;
+use crate::replicas::lifecycle::campaign;
+use crate::revisions::newest_revision::{NewestRevisions, Question};
+use crate::revisions::sequencers::{SequencerRequest, Sequencers};
+use crate::revisions::settled_reads::SettledReads;
+use crate::revisions::shared_allocations::SharedAllocations;
+use crate::revisions::shared_resolves::SharedResolves;
+use crate::rpc::forwarding::{PendingCall, RequestForwarder};
+use crate::scheduler::running_tasks::ResultSender;
 use crate::scheduler::{Looked, Told, look_at, take_step};
-use crate::sequencers::{SequencerRequest, Sequencers};
-use crate::settled_reads::SettledReads;
-use crate::shared_allocations::SharedAllocations;
-use crate::shared_resolves::SharedResolves;
 use crate::watch::Job;
 use althing_raft::ids::{GroupId, MemberId, Now};
 use althing_shard::map::RouteTable;

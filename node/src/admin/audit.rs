@@ -8,7 +8,7 @@ use althing_admin::paths;
 use althing_admin::staging::{COMPACT_PATH, LOAD_PATH, LOADS_PATH, PAGE_PATH, SWAP_PATH};
 use althing_admin::tenants::{DELETION_PATH, ORDERS_PATH, PLATFORM_TOKEN_PATH, REVOCATION_PATH};
 use althing_api::ClientCertificate;
-use althing_api::audit::{AuditCaller, AuditOutcome, AuditRecord};
+use althing_api::auth::audit::{AuditCaller, AuditOutcome, AuditRecord};
 use althing_shard::map::{KeyspaceId, KeyspaceState};
 use althing_shard::meta::tenants::{LoadRecord, TenantMap};
 use axum::RequestExt;

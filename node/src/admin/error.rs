@@ -3,8 +3,8 @@
 use super::Context;
 use althing_admin::{Problem, ProblemReason};
 use althing_raft::ids::{GroupId, MemberId};
-use althing_routing::member_info::MemberInfo;
 use althing_routing::platform::ReplicaError;
+use althing_routing::replicas::member_info::MemberInfo;
 use althing_routing::shard_map::ShardMapError;
 use althing_shard::Refusal;
 use althing_shard::meta::tenants::TenantError;

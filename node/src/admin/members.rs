@@ -13,8 +13,8 @@ use althing_admin::{
 use althing_raft::entry::ConfigStep;
 use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_raft::io::Role;
-use althing_routing::member_info::{Addresses, MemberInfo};
 use althing_routing::platform::ReplicaError;
+use althing_routing::replicas::member_info::{Addresses, MemberInfo};
 use althing_shard::Refusal;
 use althing_shard::map::MemberState;
 use axum::Json;

@@ -7,7 +7,7 @@ use althing_admin::recovery::{META_PATH, MetaRecoveryRequest, RecoveryAnswer, cl
 use althing_admin::{Problem, ProblemReason};
 use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::io::SoftState;
-use althing_routing::member_info::MemberInfo;
+use althing_routing::replicas::member_info::MemberInfo;
 use axum::Json;
 use axum::extract::State;
 use std::collections::BTreeSet;

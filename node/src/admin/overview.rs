@@ -15,7 +15,7 @@ use althing_admin::overview::{ClusterRole, MemberOverview, Overview, ShardLoad};
 use althing_admin::{LayoutStatus, NodeStatus, paths};
 use althing_api::OneLook;
 use althing_raft::ids::{GroupId, MemberId};
-use althing_routing::member_info::MemberInfo;
+use althing_routing::replicas::member_info::MemberInfo;
 use async_trait::async_trait;
 use axum::Json;
 use axum::extract::State;

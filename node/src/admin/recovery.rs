@@ -9,7 +9,7 @@ use althing_admin::recovery::{META_PATH, RecoveryAnswer, RecoveryRequest};
 use althing_admin::{Problem, ProblemReason, paths};
 use althing_raft::entry::ConfigState;
 use althing_raft::ids::{GroupId, MemberId};
-use althing_routing::member_info::MemberInfo;
+use althing_routing::replicas::member_info::MemberInfo;
 use axum::Json;
 use axum::extract::State;
 use rustix::process::{Signal, getpid, kill_process};

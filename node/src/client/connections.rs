@@ -12,7 +12,7 @@ use crate::net::connection::{Connection, DetachedConnection};
 use crate::net::connection_limits::{AnonymousVisit, ConnectionSlots, SlotStream, Traffic};
 use crate::net::places::Visit;
 use althing_api::PortService;
-use althing_routing::tenants::{Tenant, TenantConnection, Tenants};
+use althing_routing::limits::tenants::{Tenant, TenantConnection, Tenants};
 use std::sync::Arc;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};

@@ -7,7 +7,7 @@ mod rounds;
 
 use crate::clock::{boottime, coarse_millis};
 use althing_api::{ConnectionKeyspace, ConnectionScheduler};
-use althing_routing::tenants::Tenants;
+use althing_routing::limits::tenants::Tenants;
 use althing_shard::map::KeyspaceId;
 use parking_lot::Mutex;
 use rounds::{COST_MIN, ClientRounds, EXCESS_MIN, TaskClaim};

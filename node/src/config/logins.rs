@@ -1,7 +1,7 @@
 //! How clients log in: tokens and the hashes of passwords. docs/operate/auth.md explains it.
 
 use super::Reader;
-use althing_api::jwt::{Jwt, SIGN_METHODS};
+use althing_api::auth::jwt::{Jwt, SIGN_METHODS};
 use althing_api::{HASH_COSTS, LoginSettings, TOKEN_TTL, Tokens};
 use clap::Args;
 use std::collections::BTreeMap;

@@ -1,13 +1,13 @@
 //! Requests by which a member asks the others for their status, so that the admin page of each member shows all members.
 //!
-//! The questions are JSON among the commands about replicas (`althing_routing::replica_command`). A member whose release does not know a
+//! The questions are JSON among the commands about replicas (`althing_routing::rpc::replica_command`). A member whose release does not know a
 //! question says so, as with an unknown command.
 
 use crate::platform::member::Member;
 use althing_admin::history::HistoryQuery;
 use althing_raft::ids::MemberId;
-use althing_routing::message::{ShardRequest, ShardResponse};
 use althing_routing::platform::Rpc;
+use althing_routing::rpc::message::{ShardRequest, ShardResponse};
 use async_trait::async_trait;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
     use althing_admin::NodeStatus;
     use althing_admin::activity::Activity;
-    use althing_routing::replica_command::{ReplicaCommand, ReplicaReport};
+    use althing_routing::rpc::replica_command::{ReplicaCommand, ReplicaReport};
     use std::collections::BTreeMap;
 
     #[test]

@@ -7,7 +7,7 @@ use crate::storage::groups::Groups;
 use crate::telemetry::process::ProcessUsage;
 use althing_admin::memory::Memory;
 use althing_raft::ids::GroupId;
-use althing_routing::tenants::Tenants;
+use althing_routing::limits::tenants::Tenants;
 use althing_routing::watch::Feeds;
 use althing_shard::multi_raft::GroupView;
 use std::sync::Arc;

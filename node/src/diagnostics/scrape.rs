@@ -17,10 +17,10 @@ use crate::telemetry::metrics::{Keyspace, MemoryPart, Metrics, Shard, ShardPeer}
 use althing_api::OneLook;
 use althing_raft::ids::GroupId;
 use althing_raft::io::Role;
-use althing_routing::group_status::GroupStatus;
 use althing_routing::health::MemberHealth;
+use althing_routing::limits::tenants::Tenants;
+use althing_routing::replicas::group_status::GroupStatus;
 use althing_routing::shard_map::ShardMap;
-use althing_routing::tenants::Tenants;
 use althing_shard::map::{KeyspaceId, Route, RouteTable};
 use althing_shard::multi_raft::GroupView;
 use althing_shard::route::home_of_leases;

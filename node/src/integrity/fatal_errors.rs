@@ -4,7 +4,7 @@ use crate::runtime::FATAL_ERROR_HANDLER;
 use crate::storage::damage_record::{DamageRecord, RepairStep};
 use crate::storage::groups::Groups;
 use crate::storage::volume::Volume;
-use althing_routing::apply::SplitOffTwice;
+use althing_routing::replicas::apply::SplitOffTwice;
 use althing_store::{SledStore, StateStore, StoreError};
 use std::sync::Arc;
 

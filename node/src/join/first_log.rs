@@ -3,8 +3,8 @@
 use althing_raft::entry::{ConfigChange, ConfigStep, Payload};
 use althing_raft::ids::{GroupId, LogPosition, MemberId};
 use althing_raft::io::Start;
-use althing_routing::lifecycle::command_entry;
-use althing_routing::recover::birth_write;
+use althing_routing::replicas::lifecycle::command_entry;
+use althing_routing::replicas::recover::birth_write;
 use althing_shard::map::MemberRecord;
 use althing_shard::meta::MetaState;
 use althing_shard::meta::tenants::TenantChange;

@@ -5,7 +5,7 @@
 use crate::config::listen_address::ListenAddress;
 use crate::net::socket::Socket;
 use crate::net::socket_options::Caller;
-use althing_api::audit::{AuditCaller, AuditOutcome, AuditRecord};
+use althing_api::auth::audit::{AuditCaller, AuditOutcome, AuditRecord};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;

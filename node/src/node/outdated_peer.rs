@@ -3,7 +3,7 @@
 //! Only its own report counts. The levels in the shard map stay low in a cluster whose members were all stopped for their upgrade.
 
 use super::Node;
-use althing_routing::replica_command::{ReplicaCommand, ReplicaReport, send_command};
+use althing_routing::rpc::replica_command::{ReplicaCommand, ReplicaReport, send_command};
 use althing_shard::map::FeatureLevel;
 use futures::future::join_all;
 use std::collections::BTreeMap;

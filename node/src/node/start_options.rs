@@ -10,7 +10,7 @@ use crate::storage::volume::Volume;
 use crate::storage::{etcd_guard, forced_recovery};
 use althing_raft::entry::{ConfigStep, Payload};
 use althing_raft::ids::{GroupId, MemberId};
-use althing_routing::member_info::MemberInfo;
+use althing_routing::replicas::member_info::MemberInfo;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StartOptions {

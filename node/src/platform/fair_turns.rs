@@ -1,7 +1,7 @@
 //! Lets so much work run at a time. Of what waits, that of the keyspace whose work has taken least time is next.
 
 use althing_api::keyspace::KeyspaceError;
-use althing_routing::tenants::Share;
+use althing_routing::limits::tenants::Share;
 use althing_shard::map::KeyspaceId;
 use althing_shard::multi_raft::REQUESTS_MAX;
 use althing_shard::tenancy::FairQueue;

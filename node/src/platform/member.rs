@@ -35,19 +35,19 @@ use althing_api::keyspace::KeyspaceError;
 use althing_raft::ids::{GroupId, MemberId, Now};
 use althing_raft::io::SoftState;
 use althing_raft::roster::Footprint;
-use althing_routing::group_status::GroupStatus;
 use althing_routing::health::{MemberHealth, MemberVitals};
 use althing_routing::keyspace::COMMAND_BYTES_MAX;
-use althing_routing::lock_queues::LockQueues;
-use althing_routing::message::{ShardRequest, ShardResponse};
+use althing_routing::keyspace::lock_queues::LockQueues;
+use althing_routing::limits::tenants::Tenants;
+use althing_routing::limits::tenants::memory::MemoryUse;
 use althing_routing::platform::{
     CallError, ChangesAnswer, Env, GroupRequest, HashAnswer, Platform, PlatformEvent, ReplicaError, Replicas, Rpc,
     TraceParent, TxnAnswer,
 };
+use althing_routing::replicas::group_status::GroupStatus;
+use althing_routing::rpc::message::{ShardRequest, ShardResponse};
 use althing_routing::shard_map::ShardMap;
 use althing_routing::task::Task;
-use althing_routing::tenants::Tenants;
-use althing_routing::tenants::memory::MemoryUse;
 use althing_routing::watch::Feeds;
 use althing_shard::envelope::BootNonce;
 use althing_shard::load::MemberCapacity;

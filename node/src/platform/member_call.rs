@@ -1,7 +1,7 @@
 //! Encodes and decodes answers between members; large ones on other threads than those that serve sockets.
 
 use althing_api::keyspace::KeyspaceError;
-use althing_routing::message::{ShardMessageError, ShardResponse};
+use althing_routing::rpc::message::{ShardMessageError, ShardResponse};
 use althing_store::answer::encoded_bytes;
 use bytes::{Bytes, BytesMut};
 

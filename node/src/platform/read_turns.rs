@@ -3,7 +3,7 @@
 use super::fair_turns::{Turn, Turns};
 use crate::runtime::{LARGE_READS_MAX, SMALL_READS_MAX, THREADS_MAX, WorkerId};
 use althing_api::keyspace::KeyspaceError;
-use althing_routing::tenants::Share;
+use althing_routing::limits::tenants::Share;
 use althing_store::ops::{KeyRange, Op, Range, Txn};
 use std::sync::Arc;
 

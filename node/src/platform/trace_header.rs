@@ -1,7 +1,7 @@
 //! The context of a trace in a call between members. Pure.
 //!
 //! ```text
-//! call := Request (240) : context | ask (`althing_routing::message`)
+//! call := Request (240) : context | ask (`althing_routing::rpc::message`)
 //!         Entry (241)   : context | group u64 | boot u64 | request u64; not answered
 //! context := trace id, 16 bytes | span id, 8 bytes
 //! ```
@@ -77,7 +77,7 @@ impl TracedCall {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use althing_routing::message::ShardRequest;
+    use althing_routing::rpc::message::ShardRequest;
 
     #[test]
     fn a_call_keeps_its_parent_and_neither_a_part_of_it_nor_a_plain_request_is_taken_for_one() {

@@ -3,7 +3,7 @@
 
 use super::fair_turns::Turns;
 use althing_raft::ids::GroupId;
-use althing_routing::tenants::Share;
+use althing_routing::limits::tenants::Share;
 use futures::FutureExt;
 use std::pin::pin;
 use std::sync::Arc;

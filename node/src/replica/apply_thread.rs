@@ -11,7 +11,7 @@ use crate::runtime::die;
 use crate::storage::disk_space::{DiskSpace, RETRY_INTERVAL};
 use crate::storage::groups::{SnapshotImports, Store};
 use althing_raft::ids::GroupId;
-use althing_routing::tenants::Share;
+use althing_routing::limits::tenants::Share;
 use althing_shard::Event;
 use althing_store::{IndexSaving, StepLength, Sweep};
 use std::collections::BTreeSet;

@@ -2,8 +2,8 @@
 //! and the others hardly wait for it. Pure.
 
 use althing_raft::ids::GroupId;
-use althing_routing::apply::may_take_long;
-use althing_routing::tenants::Share;
+use althing_routing::limits::tenants::Share;
+use althing_routing::replicas::apply::may_take_long;
 use althing_shard::Item;
 use althing_shard::tenancy::FairQueue;
 use std::collections::{BTreeMap, VecDeque};

@@ -2,8 +2,8 @@
 //! which writes much makes no turn long for the others. Pure.
 
 use althing_raft::io::RequestId;
-use althing_routing::effects::HostAnswer;
-use althing_routing::tenants::Shares;
+use althing_routing::limits::tenants::Shares;
+use althing_routing::replicas::effects::HostAnswer;
 use althing_shard::map::KeyspaceId;
 use althing_shard::multi_raft::{GROUP_TURN_BYTES_MAX, HELD_BYTES_MAX, REQUESTS_MAX};
 use althing_shard::tenancy::FairQueue;
@@ -95,7 +95,7 @@ impl Intake {
 mod tests {
     use super::*;
     use althing_raft::ids::{GroupId, MemberId, Now};
-    use althing_routing::tenants::Tenants;
+    use althing_routing::limits::tenants::Tenants;
     use althing_shard::map::{MemberRecord, ShardRecord};
     use althing_shard::meta::{KeyspaceSpec, MetaState};
     use bytes::Bytes;

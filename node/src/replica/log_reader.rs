@@ -3,7 +3,7 @@
 use crate::replica::event_loops::EventLoops;
 use althing_raft::ids::MemberId;
 use althing_raft::message::Message;
-use althing_routing::stored_append::UnreadAppend;
+use althing_routing::replicas::stored_append::UnreadAppend;
 use std::sync::mpsc::Receiver;
 
 /// Appends that wait to be read: those of some dozen groups to one peer, each of which has 16 MiB under way in pieces of 1 MiB. What is more is

@@ -13,7 +13,7 @@ use crate::telemetry::metrics::Metrics;
 use althing_admin::history::{EventKind, HistoryEvent};
 use althing_raft::io::StoredAppend;
 use althing_routing::health::SyncTimes;
-use althing_routing::stored_append::UnreadAppend;
+use althing_routing::replicas::stored_append::UnreadAppend;
 use althing_shard::{Event, WriteToken};
 use althing_wal::{Wal, WalError};
 use parking_lot::Mutex;

@@ -10,7 +10,7 @@ use althing_raft::entry::ConfigState;
 use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_raft::io::Role;
 use althing_raft::roster::Footprint;
-use althing_routing::group_status::GroupStatus;
+use althing_routing::replicas::group_status::GroupStatus;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -16,9 +16,9 @@ use crate::storage::groups::Groups;
 use crate::telemetry::Tracer;
 use crate::telemetry::metrics::Metrics;
 use althing_raft::ids::MemberId;
-use althing_routing::group_status::GroupStatus;
-use althing_routing::lock_queues::LockQueues;
-use althing_routing::tenants::Tenants;
+use althing_routing::keyspace::lock_queues::LockQueues;
+use althing_routing::limits::tenants::Tenants;
+use althing_routing::replicas::group_status::GroupStatus;
 use althing_routing::watch::Feeds;
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The single steps by which this node's replicas come and go. `althing_routing::lifecycle` has their order.
+//! The single steps by which this node's replicas come and go. `althing_routing::replicas::lifecycle` has their order.
 
 use crate::replica::message::{ApplyJob, Job, WalJob};
 use crate::replica::shared::Shared;
@@ -7,8 +7,8 @@ use crate::storage::identity::draw;
 use crate::storage::volume::FoundGroup;
 use althing_raft::ids::GroupId;
 use althing_raft::io::{Config as CoreConfig, Start};
-use althing_routing::apply::facts;
-use althing_routing::lifecycle::{LifecycleError, ReplicaRegister};
+use althing_routing::replicas::apply::facts;
+use althing_routing::replicas::lifecycle::{LifecycleError, ReplicaRegister};
 use althing_shard::GroupStart;
 use althing_store::{Mvcc, SledStore};
 use althing_wal::GroupWrite;

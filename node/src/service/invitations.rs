@@ -1,4 +1,4 @@
-//! Lets in the members that clients have invited ([`Invitation`](althing_routing::member_info::Invitation)), and gives them their votes.
+//! Lets in the members that clients have invited ([`Invitation`](althing_routing::replicas::member_info::Invitation)), and gives them their votes.
 //!
 //! The leader of the meta group asks at the address of an invitation which member is there. An empty node that waits for one is added to the
 //! cluster, and its id takes the place of the invitation's in the list of members. So an invitation is for one volume: if that is lost, the
@@ -11,8 +11,8 @@ use crate::transport::handshake::{Place, Standing};
 use althing_raft::entry::{ConfigState, ConfigStep};
 use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::io::Role;
-use althing_routing::group_status::GroupStatus;
-use althing_routing::member_info::MemberInfo;
+use althing_routing::replicas::group_status::GroupStatus;
+use althing_routing::replicas::member_info::MemberInfo;
 use althing_shard::meta::LARGE_CLUSTER_MIN;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -145,7 +145,7 @@ async fn guest(transport: Arc<Transport>, info: MemberInfo) -> Option<(MemberId,
 #[cfg(test)]
 mod tests {
     use super::*;
-    use althing_routing::member_info::Invitation;
+    use althing_routing::replicas::member_info::Invitation;
 
     #[test]
     fn a_non_voter_gets_its_vote_back_when_nine_members_are_left() {

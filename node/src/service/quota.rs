@@ -4,7 +4,7 @@
 use crate::platform::{Scheduler, ShardMapCache};
 use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::io::Role;
-use althing_routing::group_status::GroupStatus;
+use althing_routing::replicas::group_status::GroupStatus;
 use althing_shard::map::{KeyspaceId, KeyspaceRecord};
 use althing_shard::meta::{KeyspaceSpec, MetaChange, MetaState};
 use std::collections::BTreeMap;

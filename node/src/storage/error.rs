@@ -2,7 +2,7 @@
 
 use crate::storage::identity::IdentityError;
 use crate::storage::recovery::RecoveryError;
-use althing_routing::recover::RecoverError;
+use althing_routing::replicas::recover::RecoverError;
 use althing_store::StoreError;
 use althing_wal::WalError;
 use std::io;

@@ -10,7 +10,7 @@ use crate::storage::volume::{FoundGroup, Volume};
 use althing_admin::recovery::next_cluster_id;
 use althing_raft::entry::{ConfigState, Payload};
 use althing_raft::ids::GroupId;
-use althing_routing::revision_jump::final_map;
+use althing_routing::revisions::revision_jump::final_map;
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::path::{Path, PathBuf};

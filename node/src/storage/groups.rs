@@ -7,7 +7,7 @@ use crate::storage::damage_status::DamageStatus;
 use crate::storage::digest_points::DigestPoints;
 use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_raft::io::Start;
-use althing_routing::member_info::MemberInfo;
+use althing_routing::replicas::member_info::MemberInfo;
 use althing_store::{Mvcc, SledStore};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub(crate) type Store = Mvcc<SledStore>;
 
 /// The snapshots on their way into them.
-pub(crate) type SnapshotImports = althing_routing::snapshot_imports::SnapshotImports<SledStore>;
+pub(crate) type SnapshotImports = althing_routing::replicas::snapshot_imports::SnapshotImports<SledStore>;
 
 /// The state machines of a node.
 #[derive(Default)]

@@ -13,7 +13,7 @@ use crate::storage::volume::{FoundGroup, Volume};
 use althing_raft::entry::{ConfigChange, ConfigState, ConfigStep, Entry, Payload, SnapshotMeta};
 use althing_raft::ids::{GroupId, Index, LogPosition, MemberId, Term};
 use althing_raft::io::Start;
-use althing_routing::recover::RecoverError;
+use althing_routing::replicas::recover::RecoverError;
 use althing_store::{ApplyItem, Mvcc, StateStore, StoreError};
 use althing_wal::{GroupWrite, RecoveredGroup};
 use bytes::Bytes;

@@ -12,7 +12,7 @@ use althing_admin::recovery::{RecoveryRequest, next_cluster_id};
 use althing_raft::entry::Payload;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::sole_survivor::Survival;
-use althing_routing::revision_jump;
+use althing_routing::revisions::revision_jump;
 use althing_shard::map::{KeyspaceState, ShardRecord};
 use althing_shard::meta::MetaState;
 use althing_wal::{GroupWrite, WalError};

@@ -4,7 +4,7 @@ use crate::storage::identity::Identity;
 use crate::storage::recovery::{RecoveryError, read_checked, survive, write_checked};
 use crate::storage::volume::Volume;
 use althing_raft::ids::GroupId;
-use althing_routing::revision_jump;
+use althing_routing::revisions::revision_jump;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::path::Path;

@@ -5,7 +5,7 @@ use crate::storage::damage_record::{DamageRecord, RepairStep};
 use crate::storage::groups::Store;
 use crate::storage::salvage::salvage;
 use althing_raft::ids::GroupId;
-use althing_routing::recover;
+use althing_routing::replicas::recover;
 use althing_store::{Opened, SledOptions, SledStore, StateStore, StoreError};
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -4,7 +4,7 @@ use crate::config::{Config, LogFormat};
 use crate::log_output;
 use crate::telemetry::etcd_lines::EtcdLines;
 use crate::telemetry::tracer::Tracer;
-use althing_api::audit;
+use althing_api::auth::audit;
 use althing_otlp::{Exporters, MetricExporter};
 use parking_lot::Mutex;
 use std::sync::Arc;

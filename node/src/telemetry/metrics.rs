@@ -6,7 +6,7 @@ use crate::telemetry::process::ProcessUsage;
 use crate::telemetry::recent::Recent;
 use crate::telemetry::shard_labels::{Named, OfShard, PerShard, ShardValue};
 use althing_admin::history::{EventKind, HistoryEvent};
-use althing_routing::tenants::Load;
+use althing_routing::limits::tenants::Load;
 use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeLabel, EncodeLabelSet, EncodeLabelValue, LabelSetEncoder, LabelValueEncoder};

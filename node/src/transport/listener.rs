@@ -14,7 +14,7 @@ use crate::transport::handshake::{Adopt, hear};
 use crate::transport::incumbents::IncumbentStream;
 use crate::transport::rpc;
 use althing_raft::ids::{GroupId, MemberId};
-use althing_routing::member_info::MemberInfo;
+use althing_routing::replicas::member_info::MemberInfo;
 use althing_shard::Event;
 use althing_shard::frame::{Frame, Hello, HelloReply, Purpose};
 use std::net::SocketAddr;

@@ -21,7 +21,7 @@ use crate::setup::Setup;
 use crate::storage::disk_space::DiskSpace;
 use crate::storage::groups::Groups;
 use crate::telemetry::metrics::Metrics;
-use althing_routing::group_status::GroupStatus;
+use althing_routing::replicas::group_status::GroupStatus;
 use frame_io::WireError;
 use handshake::{Handshake, Standing};
 use peer_threads::PeerThreads;

@@ -12,7 +12,7 @@ use crate::transport::liveness::{ATTEMPT_REST, Liveness, Look, Phase};
 use crate::transport::send_queue::{QueuedMessages, SendQueue};
 use althing_raft::ids::{MemberId, Now};
 use althing_raft::message::Message;
-use althing_routing::tenants::Tenants;
+use althing_routing::limits::tenants::Tenants;
 use althing_shard::Event;
 use althing_shard::frame::{Frame, Purpose};
 use althing_shard::meta::LARGE_CLUSTER_MIN;

@@ -1,7 +1,7 @@
 //! The sending side of a stream to one peer.
 //!
 //! Messages go into the socket at once, on the event loop's own turn, for as long as it takes them; only what it does not take waits for
-//! the stream's task. So a message costs no task's turn, and has left when `althing_routing::effects` goes on to the next step, such as the
+//! the stream's task. So a message costs no task's turn, and has left when `althing_routing::replicas::effects` goes on to the next step, such as the
 //! write of the leader's own log. Of what waits, keyspaces take turns by their bytes, and each keeps its order.
 
 use crate::mailbox::Refused;
@@ -9,8 +9,8 @@ use crate::net::connection::WriteHalf;
 use crate::telemetry::metrics::{Metrics, Peer};
 use althing_raft::ids::MemberId;
 use althing_raft::message::{Body, Message};
-use althing_routing::tenants::Tenants;
-use althing_routing::tenants::memory::{MemoryAccount, Reservation};
+use althing_routing::limits::tenants::Tenants;
+use althing_routing::limits::tenants::memory::{MemoryAccount, Reservation};
 use althing_shard::frame::messages_to_frames;
 use althing_shard::tenancy::FairQueue;
 use bytes::Bytes;

@@ -13,7 +13,7 @@ use crate::transport::handshake::Handshake;
 use crate::transport::peers::Peers;
 use althing_raft::entry::SnapshotMeta;
 use althing_raft::ids::{GroupId, Index, MemberId, Term};
-use althing_routing::tenants::memory::{MemoryAccount, MemoryBudget};
+use althing_routing::limits::tenants::memory::{MemoryAccount, MemoryBudget};
 use althing_shard::Event;
 use althing_shard::frame::{Frame, Purpose, SnapshotHead};
 use althing_store::snapshot::{Export, Progress};

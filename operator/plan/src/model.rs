@@ -14,7 +14,7 @@ use althing_crds::{Retention, ValidatedCluster};
 pub use observed::{Observed, UnboundClaim, UnreachableCause};
 
 use crate::Reason;
-use crate::advice::Advice;
+use crate::cluster::advice::Advice;
 
 /// A member's number in its cluster, as in `<cluster>-<ordinal>`. A new member uses the ordinal again after a volume is
 /// lost, but never the member id.

@@ -2,13 +2,16 @@
 //!
 //! Each survivor checks again what it can see of this (`althing_admin::recovery`).
 
+pub mod meta_recovery;
+pub mod shard_recovery;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use althing_admin::recovery::RecoveryRequest;
 use althing_admin::{MemberList, NodeStatus, ShardKind, ShardStatus};
 
-use crate::guard::quorum;
-use crate::view::{META, leader, shard};
+use crate::cluster::guard::quorum;
+use crate::cluster::view::{META, leader, shard};
 
 /// What a person has to agree to.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -1,7 +1,7 @@
 //! Random clusters with an obedient administrator, who runs each advised command, and corrects only what the advice names.
 
 use althing_crds::names::ordinal_of;
-use althing_plan::advice::{Action, Advice, Command, Correction, Precondition};
+use althing_plan::cluster::advice::{Action, Advice, Command, Correction, Precondition};
 use althing_plan::model::{Ordinal, Step};
 use althing_plan::{ConditionKind, ConditionStatus, Reason, assess, explain, plan};
 use proptest::prelude::*;

@@ -107,7 +107,7 @@ fn served(world: &World) -> BTreeSet<u64> {
         .collect()
 }
 
-/// How many members must stay ready during a drain, as `operator/src/build/disruption_budget.rs` has it; `None` if a
+/// How many members must stay ready during a drain, as `operator/src/cluster/build/disruption_budget.rs` has it; `None` if a
 /// drain may stop all.
 fn budget(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<usize> {
     let voters = voters(desired, observed, plan);

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use althing_plan::cluster::release::{Program, held};
 use althing_plan::model::{Ordinal, Plan, Step, Workload};
 use althing_plan::plan;
-use althing_plan::release::{Program, held};
 use proptest::prelude::*;
 
 use crate::world::{MISSING_IMAGE, NO_NODE, World, is_mistake};

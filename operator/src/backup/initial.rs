@@ -18,7 +18,7 @@ use kube::api::{DeleteParams, PostParams};
 use kube::{Api, Resource, ResourceExt};
 
 use super::observe::last_trouble;
-use crate::apply::namespace_of;
+use crate::cluster::apply::namespace_of;
 use crate::context::Context;
 use crate::error::Error;
 use crate::ownership::has_owner;

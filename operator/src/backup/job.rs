@@ -19,9 +19,9 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::ResourceExt;
 
-use crate::apply::namespace_of;
-use crate::build;
 use crate::certificates::OPERATOR;
+use crate::cluster::apply::namespace_of;
+use crate::cluster::build;
 use crate::settings::Settings;
 
 /// The container's name.
@@ -495,7 +495,7 @@ fn resources() -> ResourceRequirements {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::build::fixtures::raw;
+    use crate::cluster::build::fixtures::raw;
     use clap::Parser;
     use serde_json::{Value, json};
 

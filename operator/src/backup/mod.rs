@@ -37,14 +37,14 @@ use self::observe::ObservedRun;
 pub(crate) use self::observe::job_state;
 pub(crate) use self::orders::RecordedOrders;
 pub(crate) use self::tenant_backups::TenantBackups;
-use crate::apply::{exactly, namespace_of};
 use crate::apply_status::{Unseen, apply_status};
+use crate::cluster::apply::{exactly, namespace_of};
 use crate::context::{Context, FIELD_MANAGER};
 use crate::error::{Error, is_conflict, is_not_found};
 use crate::finalizer::set_finalizer;
-use crate::health::RARELY;
-use crate::installation::ELSEWHERE;
-use crate::turn;
+use crate::runtime::health::RARELY;
+use crate::runtime::installation::ELSEWHERE;
+use crate::runtime::turn;
 
 /// After a step, and while a cluster is being born: a client that writes first would make a restore impossible.
 const SOON: Duration = Duration::from_secs(1);

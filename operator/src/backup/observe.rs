@@ -18,14 +18,14 @@ use kube::{Api, Resource, ResourceExt};
 
 use super::Run;
 use super::job::{CONTAINER, STATUS_PORT};
-use crate::apply::namespace_of;
 use crate::certificates::now;
+use crate::cluster::apply::namespace_of;
+use crate::cluster::observe::{Objects, admin_url, leader_url, read};
 use crate::context::Context;
 use crate::error::Error;
-use crate::installation::is_anothers;
 use crate::layout::{cluster_seen, read_tenants};
-use crate::observe::{Objects, admin_url, leader_url, read};
 use crate::ownership::has_owner;
+use crate::runtime::installation::is_anothers;
 
 /// The longest message that is taken from a program: Kubernetes' own limit, within which a report names all keyspaces.
 const MESSAGE_MAX: usize = 4096;

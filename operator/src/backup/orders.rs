@@ -14,12 +14,12 @@ use serde_json::json;
 
 use super::Run;
 use super::observe::ObservedRun;
-use crate::apply::namespace_of;
+use crate::cluster::apply::namespace_of;
+use crate::cluster::observe::{leader_url, read, recorded_id};
 use crate::context::Context;
 use crate::error::Error;
-use crate::installation::is_anothers;
 use crate::layout::read_tenants;
-use crate::observe::{leader_url, read, recorded_id};
+use crate::runtime::installation::is_anothers;
 
 /// On an ended rollback that no database can record yet, with its `saveAs`. Velero keeps it.
 const ANNOTATION_SPENT: &str = "althing.dev/spent-order";

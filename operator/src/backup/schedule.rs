@@ -30,17 +30,17 @@ use serde_json::json;
 use super::observe::{self, last_trouble};
 use super::tenant_backups::{self, Followers};
 use super::{Run, coverage};
-use crate::apply::namespace_of;
 use crate::apply_status::Unseen;
 use crate::certificates::now;
+use crate::cluster::apply::namespace_of;
+use crate::cluster::observe::{leader_url, read};
 use crate::context::Context;
 use crate::error::{Error, is_conflict, is_not_found};
-use crate::health::RARELY;
-use crate::installation::is_anothers;
 use crate::layout::{cluster_seen, read_tenants};
-use crate::observe::{leader_url, read};
 use crate::ownership::has_owner;
-use crate::turn;
+use crate::runtime::health::RARELY;
+use crate::runtime::installation::is_anothers;
+use crate::runtime::turn;
 
 /// After steps, so that the status tells of them.
 const SOON: Duration = Duration::from_secs(1);

@@ -22,8 +22,8 @@ use super::certificate_specs::{OPTIONAL_FIELDS, keep_named_members, wanted};
 use super::inspect::{Bundle, Pair, lasts, signed, validity};
 use super::provided::{self, Found, Provided, judge, refused};
 use super::secrets::{MemberFiles, OWN, pair, trusted};
-use crate::apply::namespace;
-use crate::build;
+use crate::cluster::apply::namespace;
+use crate::cluster::build;
 use crate::context::{Context, FIELD_MANAGER};
 use crate::error::{Error, is_not_found};
 use crate::ownership::{Owner, owner};
@@ -263,7 +263,7 @@ fn includes(found: &Value, wanted: &Value) -> bool {
 mod tests {
     use super::super::issue;
     use super::*;
-    use crate::build::fixtures::cluster;
+    use crate::cluster::build::fixtures::cluster;
     use althing_plan::certificates::{AuthorityId, Holder};
     use althing_plan::model::Ordinal;
     use expect_test::expect;

@@ -6,8 +6,8 @@ use althing_crds::{IssuerRef, KeyType, ValidatedCluster, names};
 use althing_plan::model::Ordinal;
 use serde_json::{Value, json};
 
-use crate::apply::namespace;
-use crate::build;
+use crate::cluster::apply::namespace;
+use crate::cluster::build;
 
 /// Fields that an edit of the cluster may take away.
 pub(super) const OPTIONAL_FIELDS: [&str; 2] = ["subject", "ipAddresses"];
@@ -121,7 +121,7 @@ fn common(cluster: &ValidatedCluster, issuer: &IssuerRef, secret: &str, usages: 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::build::fixtures::valid;
+    use crate::cluster::build::fixtures::valid;
 
     #[test]
     fn without_a_wildcard_all_members_are_named_and_stay_so_after_scaling_down() {

@@ -14,9 +14,9 @@ use k8s_openapi::api::core::v1::Pod;
 use super::Files;
 use super::inspect::{Bundle, Pair};
 use crate::admin::Identity;
-use crate::apply::namespace;
+use crate::cluster::apply::namespace;
+use crate::cluster::observe::{admin_url, has_files};
 use crate::error::Error;
-use crate::observe::{admin_url, has_files};
 
 /// Makes a client for the members of a cluster; `None` if certificate and authorities cannot be used.
 pub(super) fn client(cluster: &ValidatedCluster, pair: &Pair, trusted: &Bundle) -> Option<AdminConnector> {
@@ -57,7 +57,7 @@ impl Files<'_> {
         let pair = self.sign_one(authority, Holder::Operator)?;
         let client = client(self.cluster, &pair, &trusted);
         let can_mount = |ordinal: Ordinal| {
-            let holder = crate::build::certificate_holder(&self.cluster.name, ordinal, pods.get(&ordinal));
+            let holder = crate::cluster::build::certificate_holder(&self.cluster.name, ordinal, pods.get(&ordinal));
             self.members.pairs.contains_key(&Holder::Member(holder))
         };
         let asked = pods

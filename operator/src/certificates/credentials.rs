@@ -18,11 +18,11 @@ use self::grants::{Grant, GrantIssuer, RecipientGrants, Rotation, holder};
 use super::inspect::{Bundle, Pair, bundle, common_name, signed, to_pem};
 use super::secrets::{self, OWN, entry, pair};
 use super::{issue, now, provided};
-use crate::apply::namespace;
-use crate::build;
+use crate::cluster::apply::namespace;
+use crate::cluster::build;
+use crate::cluster::member_sets::digest;
 use crate::context::{Context, FIELD_MANAGER};
 use crate::error::Error;
-use crate::member_sets::digest;
 use crate::ownership::owner;
 use crate::tenant_mark::{Heritage, TenantMark};
 

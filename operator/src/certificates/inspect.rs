@@ -222,7 +222,7 @@ mod tests {
 
     #[test]
     fn a_bundle_is_read_whatever_is_around_its_certificates() {
-        let cluster = crate::build::fixtures::cluster();
+        let cluster = crate::cluster::build::fixtures::cluster();
         let [old, new] = [1, 2].map(|day| super::super::issue::authority(&cluster, Duration::from_secs(day * 86400)));
         let [old, new] = [old, new].map(|pair| String::from_utf8(pair.unwrap().certificate).unwrap());
         // No newline at the end of the first one.

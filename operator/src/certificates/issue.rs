@@ -12,7 +12,7 @@ use rcgen::{
 };
 
 use super::inspect::{Pair, bundle, signed, validity};
-use crate::build;
+use crate::cluster::build;
 
 /// How long an authority signs. It is replaced after two thirds of it.
 const AUTHORITY_LIFE: Duration = Duration::from_secs(3650 * 86400);
@@ -73,7 +73,7 @@ pub(super) fn certificate(
 }
 
 /// The same for the clients of a keyspace. Members read the keyspace from the name (`check_keyspace` in
-/// `node/api/src/access.rs`), so it opens no other one, and by `tenant` not the next one of that name.
+/// `node/api/src/auth/access.rs`), so it opens no other one, and by `tenant` not the next one of that name.
 pub(super) fn keyspace_certificate(
     cluster: &ValidatedCluster,
     keyspace: &str,
@@ -153,8 +153,8 @@ fn sign(
 /// The cluster with more hosts: the Services of its keyspaces, and its own Service's full name if Kubernetes has a domain of its
 /// own. Only for the operator's CA: another issuer may refuse the names, or sign for other clusters of the namespace.
 pub(super) fn in_domain(cluster: &ValidatedCluster, domain: Option<&str>) -> ValidatedCluster {
-    let service = names::client_host(&cluster.name, crate::apply::namespace(cluster));
-    let keyspaces = names::client_host("*", crate::apply::namespace(cluster));
+    let service = names::client_host(&cluster.name, crate::cluster::apply::namespace(cluster));
+    let keyspaces = names::client_host("*", crate::cluster::apply::namespace(cluster));
     let mut cluster = cluster.clone();
     if let Some(tls) = cluster
         .tls
@@ -234,7 +234,7 @@ pub(super) fn pair(certificate: &rcgen::Certificate, key: &KeyPair) -> Pair {
 mod tests {
     use super::super::inspect::{flaw, has_hosts};
     use super::*;
-    use crate::build::fixtures::valid;
+    use crate::cluster::build::fixtures::valid;
     use althing_plan::model::Ordinal;
     use serde_json::json;
 

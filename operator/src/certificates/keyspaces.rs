@@ -16,14 +16,14 @@ use kube::Api;
 use super::inspect::{Pair, Signed, bundle, overlooked, signed, to_pem};
 use super::secrets::{ClientFiles, KeyspaceFiles, entry};
 use super::{Files, Source, issue, now, provided};
-use crate::apply::namespace;
+use crate::cluster::apply::namespace;
+use crate::cluster::member_sets::digest;
+use crate::cluster::outcome::Outcome;
 use crate::context::Context;
 use crate::error::Error;
-use crate::health::RARELY;
 use crate::layout::{Checked, DeclaredLayout};
-use crate::member_sets::digest;
-use crate::outcome::Outcome;
 use crate::ownership::owner;
+use crate::runtime::health::RARELY;
 use crate::tenant_mark::{Heritage, TenantMark};
 
 /// How many Secrets are read at the same time: a cluster has up to 1,000 keyspaces, and a lost member waits for the turn.
@@ -188,7 +188,7 @@ impl Files<'_> {
             },
         };
         let has_metadata = found.is_some_and(|secret| {
-            crate::build::has_metadata(cluster, &secret.metadata)
+            crate::cluster::build::has_metadata(cluster, &secret.metadata)
                 && mark.is_on(&secret.metadata, cluster.uid.as_deref(), claim)
         });
         let is_new = wanted.clients.pair.is_some() && (present.as_ref() != Some(&wanted) || !has_metadata);

@@ -33,12 +33,12 @@ use kube::{Api, ResourceExt};
 use self::inspect::{Bundle, Pair, bundle, has_hosts, id, signed, validity};
 use self::provided::Provided;
 use self::secrets::{Authorities, ClientFiles, MemberFiles};
-use crate::apply::namespace;
+use crate::cluster::apply::namespace;
+use crate::cluster::observe::{Objects, has_tls};
+use crate::cluster::outcome::Outcome;
 use crate::context::{Context, FIELD_MANAGER};
 use crate::error::Error;
 use crate::layout::DeclaredLayout;
-use crate::observe::{Objects, has_tls};
-use crate::outcome::Outcome;
 use crate::ownership::{Owner, is_cluster, owner};
 
 pub(crate) use self::credentials::{
@@ -174,9 +174,10 @@ fn members(cluster: &ValidatedCluster, objects: &Objects) -> BTreeSet<Ordinal> {
         .map(Ordinal)
         .find(|ordinal| !members.contains(ordinal));
     members.extend(free);
-    let holder = |ordinal| crate::build::certificate_holder(&cluster.name, ordinal, objects.pods.get(&ordinal));
+    let holder =
+        |ordinal| crate::cluster::build::certificate_holder(&cluster.name, ordinal, objects.pods.get(&ordinal));
     // The next pod of a member may need another one than its present pod.
-    let next = |ordinal: Ordinal| ordinal.min(crate::build::SHARED_CERTIFICATE);
+    let next = |ordinal: Ordinal| ordinal.min(crate::cluster::build::SHARED_CERTIFICATE);
     members
         .into_iter()
         .flat_map(|ordinal| [holder(ordinal), next(ordinal)])
@@ -272,9 +273,9 @@ impl<'a> Files<'a> {
             } else {
                 Owner::Cluster
             };
-            let is_prunable =
-                name == names::authority_secret(&cluster.name) && !crate::build::has_prune_marks(&secret.metadata);
-            if owner != wanted || is_prunable || !crate::build::has_metadata(cluster, &secret.metadata) {
+            let is_prunable = name == names::authority_secret(&cluster.name)
+                && !crate::cluster::build::has_prune_marks(&secret.metadata);
+            if owner != wanted || is_prunable || !crate::cluster::build::has_metadata(cluster, &secret.metadata) {
                 self.stale.insert(name.clone());
             }
             self.remember(name, secret);

@@ -13,7 +13,7 @@ use kube::Api;
 
 use super::inspect::{Bundle, Pair, flaw, has_hosts, overlooked, signed};
 use super::secrets::{OWN, entry, pair, trusted};
-use crate::apply::namespace;
+use crate::cluster::apply::namespace;
 use crate::context::Context;
 use crate::error::Error;
 
@@ -115,7 +115,7 @@ pub(super) fn judge(
 mod tests {
     use super::super::issue;
     use super::*;
-    use crate::build::fixtures::cluster;
+    use crate::cluster::build::fixtures::cluster;
     use althing_plan::certificates::Holder;
     use althing_plan::model::Ordinal;
     use expect_test::expect;

@@ -20,7 +20,7 @@ use kube::ResourceExt;
 
 use super::inspect::{Bundle, Pair, bundle, to_pem};
 use super::issue::OPERATOR;
-use crate::build;
+use crate::cluster::build;
 use crate::tenant_mark::TenantMark;
 
 /// The entries of an authority that is to take the place of the present one.
@@ -238,7 +238,7 @@ impl KeyspaceFiles {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::build::fixtures::cluster;
+    use crate::cluster::build::fixtures::cluster;
 
     fn made(name: &str) -> Pair {
         Pair {

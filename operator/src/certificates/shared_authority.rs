@@ -6,7 +6,7 @@ use kube::{Api, ResourceExt};
 use super::inspect::Pair;
 use super::secrets::Authorities;
 use super::{Files, provided};
-use crate::apply::namespace;
+use crate::cluster::apply::namespace;
 use crate::error::Error;
 
 impl Files<'_> {

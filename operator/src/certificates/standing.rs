@@ -13,7 +13,7 @@ use k8s_openapi::jiff::Timestamp;
 
 use super::inspect::{Pair, lasts};
 use super::{Files, Source, contact, now};
-use crate::health::RARELY;
+use crate::runtime::health::RARELY;
 
 /// What is awaited mostly happens within this time: kubelets carry files within two minutes, and cert-manager signs within
 /// seconds. Until then, each look reads the Secrets.
@@ -104,10 +104,9 @@ impl Files<'_> {
         }
         let declared = (0..self.cluster.members.get()).map(Ordinal);
         let waiting = declared.filter(|ordinal| {
-            !self
-                .members
-                .pairs
-                .contains_key(&Holder::Member((*ordinal).min(crate::build::SHARED_CERTIFICATE)))
+            !self.members.pairs.contains_key(&Holder::Member(
+                (*ordinal).min(crate::cluster::build::SHARED_CERTIFICATE),
+            ))
         });
         let waiting: BTreeSet<Ordinal> = waiting.collect();
         if !waiting.is_empty() {

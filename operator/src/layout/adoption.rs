@@ -3,7 +3,7 @@
 use althing_plan::layout::access;
 
 use super::{LayoutTurn, delivery};
-use crate::apply::namespace_of;
+use crate::cluster::apply::namespace_of;
 use crate::error::Error;
 
 impl LayoutTurn<'_> {

@@ -6,7 +6,7 @@ use althing_plan::layout::ownership::LayoutClaim;
 use kube::ResourceExt;
 use kube::api::DynamicObject;
 
-use crate::watch_store::Summary;
+use crate::runtime::watch_store::Summary;
 
 /// Only these few fields are read, so that a layout written for a newer operator keeps its keyspace and port, and never stops the
 /// work on its cluster.

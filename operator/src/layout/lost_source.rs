@@ -18,8 +18,8 @@ use super::cache::LayoutRecord;
 use super::migration::{MigrationCluster, depart};
 use super::snapshot::{ClusterSnapshot, cluster_seen};
 use super::{NextTurn, status};
-use crate::apply::namespace_of;
 use crate::backup::Run;
+use crate::cluster::apply::namespace_of;
 use crate::context::Context;
 use crate::error::Error;
 

@@ -47,18 +47,18 @@ use self::cache::{LayoutRecord, SharedRecord};
 use self::snapshot::ClusterSnapshot;
 use self::status::{invalid, unobserved};
 use self::withdrawal::DeletedLayout;
-use crate::apply::namespace_of;
 use crate::backup::initial::restore_layout;
 use crate::certificates::{self, KeyspaceCredentials};
+use crate::cluster::apply::namespace_of;
+use crate::cluster::member_sets::MemberSet;
 use crate::context::Context;
 use crate::error::Error;
 use crate::finalizer::set_finalizer;
-use crate::health::RARELY;
-use crate::installation::ELSEWHERE;
-use crate::member_sets::MemberSet;
+use crate::runtime::health::RARELY;
+use crate::runtime::installation::ELSEWHERE;
+use crate::runtime::turn;
+use crate::runtime::watch_store::Summaries;
 use crate::tenant_mark::TenantMark;
-use crate::turn;
-use crate::watch_store::Summaries;
 
 /// While shards are split, merged or moved: a split takes less than a second, and the status should show its progress.
 const WHILE_WORKING: Duration = Duration::from_secs(1);

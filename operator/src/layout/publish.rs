@@ -10,11 +10,11 @@ use althing_plan::layout::Obstacle;
 use super::cache::{Checked, LayoutRecord};
 use super::users::{self, KeyspaceUsers};
 use super::{LayoutTurn, delivery, endpoint};
-use crate::apply::namespace_of;
 use crate::certificates::{self, Grantee, KeyspaceCredentials};
+use crate::cluster::apply::namespace_of;
+use crate::cluster::member_sets::digest;
 use crate::error::Error;
-use crate::health::RARELY;
-use crate::member_sets::digest;
+use crate::runtime::health::RARELY;
 
 /// No watch reports what root does to the users.
 const USERS_MAX_AGE: Duration = Duration::from_secs(60);

@@ -19,14 +19,16 @@ use super::cache::{LayoutRecord, SharedRecord};
 use super::migration::MigrationCluster;
 use super::service::ANNOTATION_MEMBERS;
 use super::{NextTurn, status};
-use crate::apply::namespace_of;
 use crate::apply_status::Unseen;
+use crate::cluster::apply::namespace_of;
+use crate::cluster::build;
 use crate::context::Context;
 use crate::error::Error;
+use crate::events;
 use crate::finalizer::set_finalizer;
 use crate::ownership::is_cluster;
+use crate::runtime::turn;
 use crate::tenant_mark::TenantMark;
-use crate::{build, events, turn};
 
 /// `left` is what the present cluster says. Without it, a migration has seen its order done.
 pub(super) async fn follow(

@@ -12,8 +12,8 @@ use futures::future::join_all;
 use super::LayoutTurn;
 use super::cache::LayoutRecord;
 use crate::certificates::authority_digests;
+use crate::cluster::observe::{meta_index, recorded_id};
 use crate::error::Error;
-use crate::observe::{meta_index, recorded_id};
 
 impl LayoutTurn<'_> {
     /// Notes a revocation if the shard map lacks a CA of the status, or no longer admits the cluster's clients.

@@ -15,15 +15,15 @@ use serde_json::json;
 use super::cache::SharedRecord;
 use super::snapshot::ClusterSnapshot;
 use super::{DeclaredLayout, LayoutTurn};
-use crate::apply::{exactly, namespace_of};
 use crate::assigned_ports::PortHistory;
-use crate::build;
+use crate::cluster::apply::{exactly, namespace_of};
+use crate::cluster::build;
+use crate::cluster::member_sets::{LABEL_VALUE, MemberSet, digest};
 use crate::context::{Context, FIELD_MANAGER};
 use crate::error::{Error, is_not_found};
-use crate::member_sets::{LABEL_VALUE, MemberSet, digest};
 use crate::ownership::owner;
+use crate::runtime::watch_store::Summary;
 use crate::tenant_mark::{Heritage, TenantMark};
-use crate::watch_store::Summary;
 
 /// The annotation with the members that it leads to.
 pub(super) const ANNOTATION_MEMBERS: &str = "althing.dev/members";

@@ -15,10 +15,10 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, Resource};
 use tokio::sync::Mutex;
 
+use crate::cluster::observe::{Listeners, Objects, has_tls, listeners, made_by_another, read};
 use crate::context::Context;
 use crate::error::Error;
-use crate::installation::is_anothers;
-use crate::observe::{Listeners, Objects, has_tls, listeners, made_by_another, read};
+use crate::runtime::installation::is_anothers;
 
 /// How long a snapshot is used, unless it took longer to make.
 const MAX_AGE: Duration = Duration::from_secs(1);

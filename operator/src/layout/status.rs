@@ -1,7 +1,7 @@
 //! Computes and writes the status of a layout, whatever the outcome of the reconciliation.
 
 use althing_crds::ShardLayout;
-use althing_plan::grace::ConditionHistory;
+use althing_plan::cluster::grace::ConditionHistory;
 use althing_plan::layout::{LayoutAssessment, LayoutPlan, Obstacle, Seen, assess, changes};
 use althing_plan::{ConditionKind, ConditionState, ConditionStatus, Reason, status};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -10,11 +10,12 @@ use kube::{Resource, ResourceExt};
 
 use super::LayoutTurn;
 use super::cache::LayoutRecord;
-use crate::apply::namespace_of;
 use crate::apply_status::Unseen;
+use crate::cluster::apply::namespace_of;
 use crate::context::Context;
 use crate::error::Error;
-use crate::{events, turn};
+use crate::events;
+use crate::runtime::turn;
 
 /// Exports the conditions as metrics. Writes the status if it differs from the present one, and publishes events for the changes.
 pub(super) async fn write(

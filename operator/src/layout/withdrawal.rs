@@ -11,9 +11,9 @@ use kube::ResourceExt;
 use serde_json::json;
 
 use super::{LayoutRecord, LayoutTurn, act};
+use crate::cluster::member_sets::digest;
 use crate::error::Error;
 use crate::finalizer::set_finalizer;
-use crate::member_sets::digest;
 
 /// What becomes of a deleted layout that has [`names::FINALIZER_ACCESS`].
 #[derive(Clone, Copy, PartialEq, Eq)]

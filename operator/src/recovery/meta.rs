@@ -3,15 +3,15 @@
 use althing_admin::client::AdminConnector;
 use althing_admin::recovery::{META_PATH, MetaRecoveryRequest};
 use althing_crds::{RaftCluster, RaftRecovery, RaftRecoveryStatus, RecoveryDecision, RecoveryPhase};
-use althing_plan::meta_recovery::{MetaOffer, MetaStep, best_informed, next};
-use althing_plan::shard_recovery::ShardDamage;
+use althing_plan::recovery::meta_recovery::{MetaOffer, MetaStep, best_informed, next};
+use althing_plan::recovery::shard_recovery::ShardDamage;
 use futures::future::join_all;
 
 use super::{ASK_CONSENT, Survivor, find, not_needed, shards, statuses, told};
+use crate::cluster::observe::recorded_id;
+use crate::cluster::update_status::record_cluster_id;
 use crate::context::Context;
 use crate::error::Error;
-use crate::observe::recorded_id;
-use crate::update_status::record_cluster_id;
 
 /// The status of an offer. With consent, it has the decision.
 pub(super) fn offered(raw: &RaftRecovery, offer: MetaOffer) -> RaftRecoveryStatus {

@@ -14,9 +14,9 @@ use althing_admin::client::AdminConnector;
 use althing_admin::recovery::{self, RecoveryRequest};
 use althing_admin::{LayoutStatus, MemberList, NodeStatus};
 use althing_crds::{RaftCluster, RaftRecovery, RaftRecoveryStatus, RecoveryDecision, RecoveryPhase};
-use althing_plan::meta_recovery;
+use althing_plan::cluster::view::leader;
+use althing_plan::recovery::meta_recovery;
 use althing_plan::recovery::{Next, Offer, is_needless, judge, next};
-use althing_plan::view::leader;
 use futures::future::join_all;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -24,16 +24,16 @@ use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 use kube::{Api, ResourceExt};
 
-use crate::apply::namespace_of;
 use crate::apply_status::Unseen;
+use crate::cluster::apply::namespace_of;
+use crate::cluster::execute::draw_cluster_id;
+use crate::cluster::observe::{admin_url, read, recorded_id};
+use crate::cluster::update_status::record_cluster_id;
 use crate::context::Context;
 use crate::error::Error;
-use crate::execute::draw_cluster_id;
-use crate::health::RARELY;
-use crate::installation::{ELSEWHERE, is_anothers};
-use crate::observe::{admin_url, read, recorded_id};
-use crate::turn;
-use crate::update_status::record_cluster_id;
+use crate::runtime::health::RARELY;
+use crate::runtime::installation::{ELSEWHERE, is_anothers};
+use crate::runtime::turn;
 
 /// While members are asked and restart.
 const WHILE_WORKING: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@ use althing_admin::NodeStatus;
 use althing_admin::client::AdminConnector;
 use althing_admin::recovery::{FENCE_PATH, SHARDS_PATH, ShardRecoveryRequest};
 use althing_crds::{RaftRecovery, RaftRecoveryStatus, RecoveryPhase, ShardRecoveryDecision};
-use althing_plan::shard_recovery::{ShardStep, judge, next};
+use althing_plan::recovery::shard_recovery::{ShardStep, judge, next};
 
 use super::{ASK_CONSENT, Survivor, find, not_needed, refused, statuses, told};
 use crate::error::Error;

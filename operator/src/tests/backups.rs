@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::harness::{Harness, spec};
 use super::refusals::Refusal;
-use crate::health::RARELY;
+use crate::runtime::health::RARELY;
 
 pub(super) async fn settled(net: u8) -> Harness {
     let mut harness = Harness::new(net, spec(1)).await;

@@ -12,7 +12,7 @@ use super::certificates::{cluster, has_name};
 use super::harness::{Harness, spec};
 use super::refusals::Refusal;
 use super::tls::entries;
-use crate::cluster_controller::reconcile;
+use crate::cluster::controller::reconcile;
 
 /// Reconciliations after which an edit must have had its effect; this ends a loop.
 const PATIENCE: usize = 60;

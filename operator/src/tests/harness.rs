@@ -18,12 +18,12 @@ use super::members::Members;
 use super::refusals::{Refusal, Refusals};
 use super::tls;
 use crate::backup::Run;
-use crate::cluster_controller::reconcile;
+use crate::cluster::controller::reconcile;
 use crate::context::Context;
 use crate::error::Error;
 use crate::metrics::Metrics;
+use crate::runtime::watch_store::{Summary, WatchStore};
 use crate::settings::Settings;
-use crate::watch_store::{Summary, WatchStore};
 
 /// Reconciliations after which a cluster must have settled; this ends a loop.
 const PATIENCE: usize = 120;

@@ -4,7 +4,7 @@ use althing_crds::ValidatedCluster;
 use serde_json::{Value, json};
 
 use super::harness::Harness;
-use crate::build::fixtures::raw;
+use crate::cluster::build::fixtures::raw;
 
 fn spec() -> Value {
     json!({"members": 1, "version": "0.1.1", "storage": {"size": "1Gi"}, "tls": {"mode": "Auto"}})

@@ -1,16 +1,16 @@
 //! `etcdserverpb.Auth`: users, roles, and what they may do.
 
-use crate::access::{Gate, token};
-use crate::audit::{AuditRecord, calls};
+use crate::auth::access::{Gate, token};
+use crate::auth::audit::{AuditRecord, calls};
+use crate::auth::logins::{Login, changed, given_hash, new_secret, undecided};
+use crate::connection::virtual_hosts::ClientAddress;
 use crate::errors::{auth_refused, status_of};
 use crate::keyspace::{AuthCommand, AuthError, AuthState, Consistency, Keyspace};
-use crate::logins::{Login, changed, given_hash, new_secret, undecided};
+use crate::limits::unsent::ResponseCopies;
 use crate::pb::authpb;
 use crate::pb::authpb::permission::Type;
 use crate::pb::etcdserverpb as pb;
 use crate::render;
-use crate::unsent::ResponseCopies;
-use crate::virtual_hosts::ClientAddress;
 use althing_auth::{Grant, PermittedKeys, ROOT, Request as Asked};
 use bytes::Bytes;
 use std::sync::Arc;

@@ -1,12 +1,12 @@
 //! `etcdserverpb.Cluster`: the members and their peer addresses. Where an operator runs the cluster, members are added and
 //! removed over the HTTP admin API only, because the operator knows which pods and volumes belong to them.
 
-use crate::access::Gate;
+use crate::auth::access::Gate;
+use crate::connection::virtual_hosts::RequestUrl;
 use crate::errors::{status_of, unsupported};
 use crate::keyspace::{Consistency, Header, Keyspace, MemberChange, MemberEntry, MemberMove, MemberRefusal};
 use crate::pb::etcdserverpb as pb;
 use crate::render;
-use crate::virtual_hosts::RequestUrl;
 use tonic::{Request, Response, Status};
 
 /// What to do instead of changing the membership over gRPC.

@@ -2,12 +2,12 @@
 
 use super::contest::{Contest, Outcome, Withdrawal, created_at, delete, failed, follow, get, put};
 use super::stream::{Answers, end_of, until};
-use crate::access::Gate;
+use crate::auth::access::Gate;
 use crate::errors::{RequestError, mismatched};
 use crate::keyspace::{Header, Keyspace, KeyspaceError, WatchStream};
+use crate::limits::unsent::ResponseCopies;
 use crate::pb::v3electionpb as pb;
 use crate::render;
-use crate::unsent::ResponseCopies;
 use althing_kv::ops::{Command, KeyRange, KeyValue, LeaseId, Op, OpError, Revision, Txn};
 use althing_kv::watch::{WatchEnd, WatchSpec, WatchUpdate};
 use bytes::Bytes;

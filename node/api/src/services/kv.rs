@@ -3,15 +3,15 @@
 use super::chunks::Chunks;
 use super::lost_values::status_with_key;
 use super::stream::Answers;
-use crate::access::{Gate, asks_for_retained};
-use crate::audit::calls;
+use crate::auth::access::{Gate, asks_for_retained};
+use crate::auth::audit::calls;
 use crate::errors::{RequestError, mismatched, status_of};
 use crate::keyspace::{Consistency, Header, Keyspace};
+use crate::limits::unsent::ResponseCopies;
 use crate::pb::etcdserverpb as pb;
 use crate::pin_in_place;
 use crate::server::Limits;
 use crate::unary::{is_gzip, off_thread};
-use crate::unsent::ResponseCopies;
 use crate::{parse, render};
 use althing_auth::Request as Asked;
 use althing_kv::ops::{Command, OpResult, Revision, Txn};

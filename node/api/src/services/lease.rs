@@ -1,7 +1,7 @@
 //! `etcdserverpb.Lease`: keys that are deleted unless a client renews them.
 
 use super::stream::{Answers, end_of, unless_leaderless, until};
-use crate::access::{Gate, requires_leader};
+use crate::auth::access::{Gate, requires_leader};
 use crate::clients::Counts;
 use crate::errors::{status_of, ttl_too_large};
 use crate::keyspace::{Header, Keyspace, KeyspaceError};

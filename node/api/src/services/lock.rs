@@ -2,7 +2,7 @@
 
 use super::contest::{Contest, Withdrawal, check_size, created_at, delete, failed, get, put};
 use super::stream::end_of;
-use crate::access::Gate;
+use crate::auth::access::Gate;
 use crate::errors::{RequestError, mismatched};
 use crate::pb::v3lockpb as pb;
 use crate::render;

@@ -2,11 +2,11 @@
 
 use super::snapshot;
 use super::stream::{Answers, closed, until};
-use crate::access::Gate;
-use crate::admission::PlatformRequest;
-use crate::audit::calls;
+use crate::auth::access::Gate;
+use crate::auth::audit::calls;
 use crate::errors::{status_of, unsupported};
 use crate::keyspace::{Alarm, Consistency, HashQuery, HistoryHash, Keyspace};
+use crate::limits::admission::PlatformRequest;
 use crate::pb::etcdserverpb as pb;
 use crate::pb::metadata::{KEYSPACE_ID, MOVED_IN, TENANT};
 use crate::render;

@@ -1,10 +1,10 @@
 //! Streams of answers. A client keeps them open as long as it wants, unless this member has to end them.
 
 use super::leader_monitor::LEADER_INTERVAL;
-use crate::access::Gate;
+use crate::auth::access::Gate;
+use crate::connection::open_connections::ConnectionControl;
 use crate::errors::status_of;
 use crate::keyspace::{Keyspace, KeyspaceError};
-use crate::open_connections::ConnectionControl;
 use futures::future::{BoxFuture, FutureExt, pending};
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use std::sync::Arc;

@@ -11,12 +11,12 @@ mod responses;
 
 use super::LeaderWatch;
 use super::stream::{Answers, Closing, when_closing};
-use crate::access::{Gate, asks_for_retained, headers_require_leader};
-use crate::admission::{PIECE_BYTES, PlatformRequest};
+use crate::auth::access::{Gate, asks_for_retained, headers_require_leader};
 use crate::clients::StreamWatches;
+use crate::connection::open_connections::ConnectionControl;
 use crate::errors::{WatchRefusal, status_of};
 use crate::keyspace::{Keyspace, KeyspaceError, MemoryHold, ResponseMemory, WatchStream};
-use crate::open_connections::ConnectionControl;
+use crate::limits::admission::{PIECE_BYTES, PlatformRequest};
 use crate::pb::etcdserverpb as pb;
 use crate::unary::grpc_response;
 use althing_kv::watch::{WatchId, WatchUpdate};

@@ -1,12 +1,12 @@
 //! Takes this member's vitals, exchanges them with its peers, and withdraws its replicas or brings them back.
 
 use super::{HealthState, MemberHealth, MemberVitals, PeerRoute, Sickness, relay};
-use crate::encoding::json;
 use crate::keyspace::quota::size_here;
-use crate::message::{ShardRequest, ShardResponse};
 use crate::platform::Platform;
 use crate::queue::within;
+use crate::replicas::encoding::json;
 use crate::request_layer::RequestLayer;
+use crate::rpc::message::{ShardRequest, ShardResponse};
 use crate::shard_map::ShardMapCache;
 use crate::task::{Task, Work};
 use althing_raft::ids::{GroupId, MemberId, Now};

@@ -4,8 +4,8 @@
 //! if the outcome is unknown. Both travel as control messages, which are JSON otherwise.
 
 use super::PeerRoute;
-use crate::message::{ShardRequest, ShardResponse};
 use crate::platform::{CallError, Platform};
+use crate::rpc::message::{ShardRequest, ShardResponse};
 use althing_raft::ids::MemberId;
 use bytes::{Buf, Bytes};
 use std::time::Duration;

@@ -1,11 +1,11 @@
-//! Lets a keyspace's first shard stand in for the meta group, to confirm who may use the keyspace: see [`crate::access_floor`].
+//! Lets a keyspace's first shard stand in for the meta group, to confirm who may use the keyspace: see [`crate::keyspace::access_floor`].
 
 use super::KeyspaceRouter;
-use crate::access_floor::{self, AccessFloor, FloorRequest};
 use crate::health::lacks_meta_group;
+use crate::keyspace::access_floor::{self, AccessFloor, FloorRequest};
 use crate::platform::Platform;
 use crate::queue::within;
-use crate::retry::RetryState;
+use crate::rpc::retry::RetryState;
 use althing_raft::ids::GroupId;
 use althing_store::KeyspaceError;
 use std::time::Duration;

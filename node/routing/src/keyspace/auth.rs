@@ -9,13 +9,13 @@
 //! Without the meta group, the keyspace's first shard gives the confirmation. So each change is committed there too.
 
 use super::{COMMAND_BYTES_MAX, KeyspaceRouter, ranged};
-use crate::access_floor::AccessFloor;
-use crate::encoding::encoded;
-use crate::member_info::MemberInfo;
-use crate::message::{ReadTerms, ShardRequest, ShardResponse};
+use crate::keyspace::access_floor::AccessFloor;
 use crate::platform::{Platform, PlatformEvent, Store};
 use crate::queue::{FairLock, within};
-use crate::retry::RetryState;
+use crate::replicas::encoding::encoded;
+use crate::replicas::member_info::MemberInfo;
+use crate::rpc::message::{ReadTerms, ShardRequest, ShardResponse};
+use crate::rpc::retry::RetryState;
 use althing_auth::{AuthCommand, AuthError, AuthState, Identity, Request as Asked, STATUS};
 use althing_raft::ids::{GroupId, MemberId, Now};
 use althing_shard::map::{KeyspaceId, Route};

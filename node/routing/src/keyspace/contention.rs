@@ -1,7 +1,7 @@
 //! Cross-shard transactions that want the same keys. Once one has met a lock, those of this member that write the same key
 //! wait here, where they hold no locks and cost no log entries. They are committed in batches, one batch at a time.
 
-use crate::cross_shard::{CrossShard, WriteAnswer};
+use crate::keyspace::cross_shard::{CrossShard, WriteAnswer};
 use crate::platform::{Platform, PlatformEvent};
 use crate::queue::within;
 use crate::request_layer::RequestLayer;

@@ -2,8 +2,8 @@
 
 use super::KeyspaceRouter;
 use crate::health::serves;
-use crate::message::{ShardRequest, ShardResponse};
 use crate::platform::Platform;
+use crate::rpc::message::{ShardRequest, ShardResponse};
 use althing_shard::map::{Route, RouteTable};
 use althing_store::ops::{OpError, Revision, RevisionSource};
 use althing_store::{HashQuery, HistoryHash, KeyspaceError};

@@ -1,13 +1,13 @@
 //! A keyspace's leases, as its clients use them.
 
 use super::KeyspaceRouter;
-use crate::encoding::encoded;
 use crate::health::serves;
 use crate::leases::message::{LeaseRequest, LeaseResponse, Renewal, TimeToLive};
-use crate::message::{ShardRequest, ShardResponse};
 use crate::platform::Platform;
 use crate::queue::within;
-use crate::retry::RetryState;
+use crate::replicas::encoding::encoded;
+use crate::rpc::message::{ShardRequest, ShardResponse};
+use crate::rpc::retry::RetryState;
 use althing_raft::ids::GroupId;
 use althing_raft::mutant::Mutant;
 use althing_raft::roster::Footprint;

@@ -5,10 +5,10 @@
 //! so a request whose outcome is unknown is simply made again.
 
 use super::{COMMAND_BYTES_MAX, KeyspaceRouter, route_of};
-use crate::encoding::encoded;
 use crate::platform::Platform;
-use crate::replica_command::{ReplicaCommand, ReplicaReport, send_command};
-use crate::retry::RetryState;
+use crate::replicas::encoding::encoded;
+use crate::rpc::replica_command::{ReplicaCommand, ReplicaReport, send_command};
+use crate::rpc::retry::RetryState;
 use crate::scheduler::{STEP_TIMEOUT, Scheduler};
 use crate::shard_map::{ShardMap, ShardMapError};
 use althing_raft::ids::GroupId;

@@ -2,11 +2,11 @@
 //! a second later.
 
 use super::KeyspaceRouter;
-use crate::encoding::json;
 use crate::health::{defers_to_peers, serves};
-use crate::message::{ShardRequest, ShardResponse};
 use crate::platform::Platform;
 use crate::queue::FairLock;
+use crate::replicas::encoding::json;
+use crate::rpc::message::{ShardRequest, ShardResponse};
 use althing_raft::ids::{GroupId, MemberId, Now};
 use althing_shard::map::RouteTable;
 use bytes::Bytes;

@@ -5,10 +5,10 @@
 //! shard, all members show the term that the meta group's leader has published, a second or two after an election.
 
 use super::KeyspaceRouter;
-use crate::encoding::encoded;
 use crate::platform::Platform;
+use crate::replicas::encoding::encoded;
 use crate::request_layer::RequestLayer;
-use crate::revision_jump::command_in;
+use crate::revisions::revision_jump::command_in;
 use crate::scheduler::Scheduler;
 use crate::shard_map::ShardMap;
 use althing_raft::entry::{Entry, Payload};
@@ -203,7 +203,7 @@ pub async fn publish_terms<P: Platform>(layer: Arc<RequestLayer<P>>, scheduler: 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lifecycle::command_entry;
+    use crate::replicas::lifecycle::command_entry;
     use althing_raft::ids::{Index, Term};
 
     #[test]

@@ -1,18 +1,18 @@
 //! The lessors of this member. Each is a task with a queue; [`Lessor`] decides.
 
-use crate::cross_shard::CrossShard;
-use crate::encoding::encoded;
+use crate::keyspace::cross_shard::CrossShard;
 use crate::leases::message::{LeaseRequest, LeaseResponse, Renewal, TimeToLive};
 use crate::leases::work::{LeaseWork, Post};
-use crate::local::{LocalReplicas, executed, failed};
-use crate::message::ShardResponse;
+use crate::limits::tenants::is_reached;
 use crate::platform::{Platform, Store, TraceParent};
 use crate::queue::{Queue, Serving, TaskQueue, make_way, within};
-use crate::retry::RetryState;
-use crate::shard_client::ShardClient;
+use crate::replicas::encoding::encoded;
+use crate::replicas::local::{LocalReplicas, executed, failed};
+use crate::rpc::message::ShardResponse;
+use crate::rpc::retry::RetryState;
+use crate::rpc::shard_client::ShardClient;
 use crate::shard_map::ShardMapCache;
 use crate::task::{Task, Work};
-use crate::tenants::is_reached;
 use althing_raft::ids::{GroupId, Now, Term};
 use althing_raft::roster::Footprint;
 use althing_shard::lessor::{LeaseClock, Leases, Lessor};

@@ -16,7 +16,7 @@
 //!
 //! Little-endian. A grant and a revocation are answered with the state machine's answer.
 
-use crate::message::ShardMessageError;
+use crate::rpc::message::ShardMessageError;
 use althing_store::ops::{LeaseId, Span};
 use bytes::{Buf, BufMut, Bytes};
 

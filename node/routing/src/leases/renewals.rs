@@ -2,12 +2,12 @@
 //!
 //! Those that come while a request is under way go together in the next one.
 
-use crate::batches::Batches;
 use crate::leases::LeaseWork;
 use crate::leases::message::{LeaseRequest, LeaseResponse, Renewal};
-use crate::message::{ShardRequest, ShardResponse};
 use crate::platform::Platform;
-use crate::shard_client::ShardClient;
+use crate::rpc::batches::Batches;
+use crate::rpc::message::{ShardRequest, ShardResponse};
+use crate::rpc::shard_client::ShardClient;
 use crate::task::{Task, Work};
 use althing_raft::ids::{GroupId, MemberId};
 use althing_shard::map::Route;

@@ -3,10 +3,10 @@
 use crate::keyspace::unroutable;
 use crate::leases::lessors::{Lessors, patient};
 use crate::leases::message::{LeaseRequest, LeaseResponse};
-use crate::local::failed;
-use crate::message::{ShardRequest, ShardResponse};
 use crate::platform::Platform;
-use crate::retry::RetryState;
+use crate::replicas::local::failed;
+use crate::rpc::message::{ShardRequest, ShardResponse};
+use crate::rpc::retry::RetryState;
 use althing_raft::ids::{GroupId, Now};
 use althing_raft::roster::Footprint;
 use althing_shard::map::{Route, RouteTable};

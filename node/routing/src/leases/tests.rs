@@ -1,22 +1,22 @@
 //! The lessor of a member that leads a home alone.
 
 use crate::keyspace::KeyspaceRouter;
+use crate::keyspace::lock_queues::LockQueues;
 use crate::leases::lessors::{LessorInput, Question};
 use crate::leases::message::{LeaseRequest, LeaseResponse, Renewal};
-use crate::lifecycle::{LifecycleError, ReplicaRegister};
-use crate::lock_queues::LockQueues;
-use crate::message::{ShardRequest, ShardResponse};
+use crate::limits::tenants::Tenants;
 use crate::platform::{
     CallError, ChangesAnswer, Env, GroupRequest, HashAnswer, Lifecycle, Platform, ReplicaError, Replicas, Rpc, Store,
     TxnAnswer,
 };
 use crate::queue::make_way;
-use crate::replica_command::ViewDto;
+use crate::replicas::lifecycle::{LifecycleError, ReplicaRegister};
 use crate::request_layer::RequestLayer;
+use crate::rpc::message::{ShardRequest, ShardResponse};
+use crate::rpc::replica_command::ViewDto;
 use crate::shard_map::load;
 use crate::stand_in::{common_replicas, fixed_replicas};
 use crate::task::Task;
-use crate::tenants::Tenants;
 use crate::watch::Feeds;
 use althing_raft::entry::{ConfigState, SnapshotMeta};
 use althing_raft::ids::{GroupId, LogPosition, MemberId, Now, Term};
@@ -501,7 +501,7 @@ fn a_command_that_the_log_cannot_hold_is_never_proposed() {
     });
     let of_other_member = ShardRequest::Execute {
         group: HOME,
-        command: crate::encoding::encoded(&put),
+        command: crate::replicas::encoding::encoded(&put),
         wait: Duration::ZERO,
     };
     let answer = block_on(layer.answer(of_other_member));

@@ -1,11 +1,11 @@
 //! What a lessor's task begins and does not wait for.
 
-use crate::encoding::encoded;
 use crate::leases::lessors::{LessorInput, Lessors, Told};
 use crate::leases::renewals::Renewals;
 use crate::platform::{GroupRequest, Platform};
 use crate::queue::Queue;
-use crate::retry::RetryState;
+use crate::replicas::encoding::encoded;
+use crate::rpc::retry::RetryState;
 use crate::task::{Task, Work};
 use althing_raft::ids::{GroupId, Term};
 use althing_shard::route::lease_txn;

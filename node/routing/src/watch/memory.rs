@@ -5,8 +5,8 @@
 
 use super::Watches;
 use super::feed::TURN;
+use crate::limits::tenants::memory::{MemoryUse, Reservation};
 use crate::platform::{ChangesAnswer, Platform, Store};
-use crate::tenants::memory::{MemoryUse, Reservation};
 use althing_raft::ids::GroupId;
 use althing_shard::watch::{Most, event_bytes};
 use althing_store::ops::Revision;

@@ -17,7 +17,7 @@
 //!
 //! Little-endian. Commands and answers are as everywhere.
 
-use crate::message::{ShardMessageError, decode_witness, encode_witness};
+use crate::rpc::message::{ShardMessageError, decode_witness, encode_witness};
 use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_raft::io::Witness;
 use althing_store::answer::{decode_answer, put_answer};

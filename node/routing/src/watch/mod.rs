@@ -49,10 +49,10 @@ pub use message::{ChangesRequest, PushedChanges, Resolved, Subscription, WatchRe
 pub use present::SEARCH_MAX;
 pub use session::{PROGRESS_INTERVAL, WatchSession};
 
-use crate::newest_revision::NewestRevisions;
 use crate::platform::Platform;
 use crate::queue::within;
-use crate::shard_client::ShardClient;
+use crate::revisions::newest_revision::NewestRevisions;
+use crate::rpc::shard_client::ShardClient;
 use crate::shard_map::ShardMapCache;
 use althing_raft::ids::GroupId;
 use althing_shard::map::KeyspaceId;

@@ -2,7 +2,7 @@
 
 use crate::platform::Platform;
 use crate::queue::within;
-use crate::replica_query;
+use crate::rpc::replica_query;
 use crate::watch::{RETRY_PAUSE, Watches};
 use althing_shard::map::KeyspaceId;
 use althing_store::ops::{Revision, RevisionSource};

@@ -1,8 +1,8 @@
 //! Serves the subscription of another member: it watches those keys in this member's feed, and pushes their changes.
 
-use crate::message::ShardRequest;
 use crate::platform::Platform;
 use crate::queue::{Queue, within};
+use crate::rpc::message::ShardRequest;
 use crate::watch::Watches;
 use crate::watch::bell::Bell;
 use crate::watch::feed::Seat;

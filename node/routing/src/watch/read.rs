@@ -1,10 +1,10 @@
 //! Reads the changes of a shard: at this member if it votes in the shard, otherwise at another one.
 
 use crate::health::{is_stuck, serves};
-use crate::local::failed;
-use crate::message::{ShardRequest, ShardResponse};
 use crate::platform::{ChangesAnswer, GroupRequest, Platform, PlatformEvent, Store};
 use crate::queue::within;
+use crate::replicas::local::failed;
+use crate::rpc::message::{ShardRequest, ShardResponse};
 use crate::task::{Task, Work};
 use crate::watch::memory::REVISION_BYTES_MAX;
 use crate::watch::message::{ChangesRequest, Resolved, WatchRequest, WatchResponse};

@@ -1,10 +1,10 @@
 //! The watches of one client stream.
 
 use super::SEARCH_MAX;
+use crate::limits::tenants::TenantWatches;
 use crate::platform::Platform;
 use crate::queue::{Queue, make_way};
 use crate::task::{Task, Work};
-use crate::tenants::TenantWatches;
 use crate::watch::bell::Bell;
 use crate::watch::bookmarks::Bookmarks;
 use crate::watch::client_watch::{ClientWatch, Pulled};

@@ -5,7 +5,7 @@ mod pushes;
 mod settled_reads;
 
 use crate::keyspace::KeyspaceRouter;
-use crate::message::ShardResponse;
+use crate::rpc::message::ShardResponse;
 use crate::watch::{ChangesRequest, Resolved, WatchRequest, WatchResponse, WatchSession};
 use althing_raft::ids::GroupId;
 use althing_shard::map::{KeyspaceId, ShardRecord};

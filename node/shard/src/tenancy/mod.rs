@@ -5,7 +5,7 @@
 //! that has used least of it goes next, so one that asks for much waits for itself and not the others for it. Of what they
 //! hold, each gets its [`share_of`] what is free.
 //!
-//! What it is not: it has no clock and it does not wait. Callers pass in the time (`althing_routing::tenants`).
+//! What it is not: it has no clock and it does not wait. Callers pass in the time (`althing_routing::limits::tenants`).
 
 mod bucket;
 mod fair_queue;

@@ -7,8 +7,8 @@ use crate::world::World;
 use crate::world::task::{Promise, promise, within};
 use crate::world::todo::Todo;
 use althing_raft::ids::MemberId;
-use althing_routing::message::{ShardRequest, ShardResponse};
 use althing_routing::platform::CallError;
+use althing_routing::rpc::message::{ShardRequest, ShardResponse};
 
 /// Longest time until a caller notices that a connection broke.
 const BREAK_MAX: u64 = 200 * MS;

@@ -13,18 +13,18 @@ use althing_raft::io::{RequestId, SoftState};
 use althing_raft::roster::Footprint;
 use althing_routing::health::{MemberHealth, MemberVitals, Sickness};
 use althing_routing::keyspace::KeyspaceRouter;
-use althing_routing::lifecycle::ReplicaRegister;
-use althing_routing::lock_queues::LockQueues;
-use althing_routing::message::{ShardRequest, ShardResponse};
+use althing_routing::keyspace::lock_queues::LockQueues;
+use althing_routing::limits::tenants::Tenants;
 use althing_routing::platform::{
     CallError, ChangesAnswer, Env, GroupRequest, HashAnswer, Platform, PlatformEvent, ReplicaError, Replicas, Rpc,
     TxnAnswer,
 };
-use althing_routing::replica_service::ReplicaService;
+use althing_routing::replicas::lifecycle::ReplicaRegister;
 use althing_routing::request_layer::RequestLayer;
+use althing_routing::rpc::message::{ShardRequest, ShardResponse};
+use althing_routing::rpc::replica_service::ReplicaService;
 use althing_routing::scheduler::Scheduler;
 use althing_routing::task::Task;
-use althing_routing::tenants::Tenants;
 use althing_routing::watch::Feeds;
 use althing_shard::load::MemberCapacity;
 use althing_shard::map::KeyspaceId;

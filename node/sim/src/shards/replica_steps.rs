@@ -1,4 +1,4 @@
-//! The single steps by which a node's replicas come and go. `althing_routing::lifecycle` has their order, as in
+//! The single steps by which a node's replicas come and go. `althing_routing::replicas::lifecycle` has their order, as in
 //! production.
 
 use super::{Node, World};
@@ -8,9 +8,9 @@ use crate::world::task::promise;
 use althing_raft::entry::SnapshotMeta;
 use althing_raft::ids::{GroupId, LogPosition};
 use althing_raft::io::Start;
-use althing_routing::lifecycle::{LifecycleError, ReplicaRegister};
 use althing_routing::platform::{Env, Lifecycle, Replicas};
-use althing_routing::replica_command::ViewDto;
+use althing_routing::replicas::lifecycle::{LifecycleError, ReplicaRegister};
+use althing_routing::rpc::replica_command::ViewDto;
 use althing_shard::GroupStart;
 use althing_shard::map::ZONE_LABEL;
 use althing_shard::meta::LARGE_CLUSTER_MIN;

@@ -1,5 +1,5 @@
 //! What multi-Raft asks for, carried out by one machine's simulated threads, disks and connections. The order is that of
-//! production (`althing_routing::effects`).
+//! production (`althing_routing::replicas::effects`).
 
 use super::World;
 use super::process::{Job, Process, Said, Writes};
@@ -9,8 +9,8 @@ use althing_raft::entry::{HardState, SnapshotMeta};
 use althing_raft::ids::{GroupId, Index, LogPosition, MemberId, Term};
 use althing_raft::io::{LostEntries, Role, SoftState, StoredAppend};
 use althing_raft::message::Message;
-use althing_routing::effects::{HostAnswer, IoLayer};
-use althing_routing::stored_append::UnreadAppend;
+use althing_routing::replicas::effects::{HostAnswer, IoLayer};
+use althing_routing::replicas::stored_append::UnreadAppend;
 use althing_shard::multi_raft::InvalidMessage;
 use althing_shard::peer_addresses::Address;
 use althing_shard::{AllocationId, Item, WriteToken};

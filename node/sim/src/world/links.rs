@@ -9,7 +9,7 @@ use crate::testbed::trace::describe;
 use althing_raft::entry::SnapshotMeta;
 use althing_raft::ids::{GroupId, Index, MemberId, Term};
 use althing_raft::message::{Body, Message};
-use althing_routing::snapshot_imports::SnapshotImports;
+use althing_routing::replicas::snapshot_imports::SnapshotImports;
 use althing_shard::Event;
 use althing_shard::frame::{Frame, HEADER_BYTES, Header, messages_to_frames};
 use althing_store::{MemStore, Mvcc};

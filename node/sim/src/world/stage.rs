@@ -15,7 +15,7 @@ use crate::stage::{Act, Cast, Progress, Scene};
 use crate::testbed::Fault;
 use crate::testbed::conditions::Churn;
 use althing_raft::ids::GroupId;
-use althing_routing::message::ShardRequest;
+use althing_routing::rpc::message::ShardRequest;
 use std::rc::Rc;
 
 /// Shards of the scene that begins with several: enough for transactions over some of them.

@@ -1,8 +1,8 @@
 //! When multi-Raft hears that its state machine has stalled, and how slow the disk is.
 
 use althing_raft::ids::Now;
-use althing_routing::apply::stands_still;
 use althing_routing::health::SyncTimes;
+use althing_routing::replicas::apply::stands_still;
 use althing_shard::Event;
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! Which of the clients' tasks run in a round of their thread. Pure.
 
-use althing_routing::tenants::Shares;
+use althing_routing::limits::tenants::Shares;
 use althing_shard::map::KeyspaceId;
 use althing_shard::tenancy::FairQueue;
 use std::sync::Arc;

@@ -8,7 +8,7 @@ use crate::node::Node;
 use crate::platform::Scheduler;
 use crate::service::takeover_gate::{TakeoverCheck, TakeoverOffer, TakeoverStatus};
 use althing_raft::ids::{GroupId, MemberId};
-use althing_routing::member_info::MemberInfo;
+use althing_routing::replicas::member_info::MemberInfo;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;

@@ -1,5 +1,5 @@
 use super::*;
-use althing_routing::member_info::MemberInfo;
+use althing_routing::replicas::member_info::MemberInfo;
 use std::collections::BTreeSet;
 
 /// Members m0, m1 and so on.

@@ -1,4 +1,4 @@
-//! How this node's replicas come and go: `althing_routing::lifecycle` decides on the order of the steps that `replica/` offers.
+//! How this node's replicas come and go: `althing_routing::replicas::lifecycle` decides on the order of the steps that `replica/` offers.
 
 use crate::platform::member::Member;
 use crate::replica::Birth;
@@ -7,9 +7,9 @@ use crate::storage::groups::Store;
 use althing_raft::entry::SnapshotMeta;
 use althing_raft::ids::{GroupId, LogPosition};
 use althing_raft::io::Start;
-use althing_routing::lifecycle::{LifecycleError, ReplicaRegister, split_off};
 use althing_routing::platform::{Lifecycle, Replicas};
-use althing_routing::replica_command::ViewDto;
+use althing_routing::replicas::lifecycle::{LifecycleError, ReplicaRegister, split_off};
+use althing_routing::rpc::replica_command::ViewDto;
 use althing_shard::multi_raft::GroupView;
 use althing_wal::GroupWrite;
 use std::sync::Arc;

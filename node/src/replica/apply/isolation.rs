@@ -6,7 +6,7 @@ use crate::storage::crash_guard::EntrySpan;
 use crate::storage::groups::Store;
 use crate::storage::suspensions::ApplyFailure;
 use althing_raft::ids::GroupId;
-use althing_routing::apply::{Applied, Batch};
+use althing_routing::replicas::apply::{Applied, Batch};
 use althing_shard::Item;
 use althing_store::{ApplyItem, SledStore, StoreError};
 use parking_lot::MutexGuard;

@@ -13,10 +13,10 @@ use althing_api::keyspace::{
     Consistency, Header, Keyspace, KeyspaceError, MemberEntry, MemberMove, Room, Scratch, Status,
 };
 use althing_raft::ids::{GroupId, Index, MemberId};
-use althing_routing::member_info::{Addresses, MemberInfo, with_port};
+use althing_routing::limits::tenants::memory::{MemoryAccount, Reservation};
 use althing_routing::platform::Replicas;
-use althing_routing::replica_command::{ReplicaCommand, StepDto};
-use althing_routing::tenants::memory::{MemoryAccount, Reservation};
+use althing_routing::replicas::member_info::{Addresses, MemberInfo, with_port};
+use althing_routing::rpc::replica_command::{ReplicaCommand, StepDto};
 use althing_shard::map::KeyspaceId;
 use althing_store::ops::OpError;
 use std::sync::Arc;

@@ -3,8 +3,8 @@
 use super::{RoutedKeyspace, connect};
 use crate::service::local_member::LocalMember;
 use althing_api::keyspace::{Admission, MemoryHold, ResponseMemory};
+use althing_routing::limits::tenants::{Share, Tenant};
 use althing_routing::platform::Replicas as _;
-use althing_routing::tenants::{Share, Tenant};
 use std::sync::Arc;
 
 struct PlatformAdmission {

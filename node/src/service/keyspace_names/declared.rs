@@ -1,7 +1,7 @@
 //! The host names that a member's settings give to the keyspace `default`. Pure.
 
 use crate::config::listen_address::ListenAddress;
-use althing_routing::member_info::MemberInfo;
+use althing_routing::replicas::member_info::MemberInfo;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 

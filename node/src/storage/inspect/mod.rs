@@ -14,7 +14,7 @@ use crate::storage::identity::{Identity, IdentityError};
 use althing_raft::entry::{Entry, HardState};
 use althing_raft::ids::{GroupId, LogPosition, MemberId};
 use althing_raft::io::Start;
-use althing_routing::recover::{FoundState, judge};
+use althing_routing::replicas::recover::{FoundState, judge};
 use althing_store::{Mvcc, Opened, SledOptions, SledStore};
 use althing_wal::inspect::Inspection;
 use serde::Serialize;
@@ -460,7 +460,7 @@ fn open_copy(copy: &Path, groups: &[GroupId]) -> Result<Applications, Closed> {
         let mut members: Vec<_> = members
             .iter()
             .map(|(id, context)| {
-                let info = althing_routing::member_info::MemberInfo::decode(context);
+                let info = althing_routing::replicas::member_info::MemberInfo::decode(context);
                 MemberReport {
                     id: id.to_string(),
                     name: info.name,
@@ -556,7 +556,7 @@ impl Facts<'_> {
                 .unwrap_or_default();
             let at = state.applied.position.index.0;
             replayed += group.last().index.0.saturating_sub(at);
-            if althing_routing::rebuild::needs_snapshot(group, state.applied.position.index, lost) {
+            if althing_routing::replicas::rebuild::needs_snapshot(group, state.applied.position.index, lost) {
                 (stateless, fresh) = (Some(id), false);
                 continue;
             }

@@ -16,7 +16,7 @@ use althing_raft::entry::ConfigState;
 use althing_raft::ids::{GroupId, Index, Term};
 use althing_raft::io::{Role, SoftState};
 use althing_raft::message::{Body, Message};
-use althing_routing::member_info::MemberInfo;
+use althing_routing::replicas::member_info::MemberInfo;
 use althing_shard::frame::{Frame, HEADER_BYTES, Header, Hello, HelloReply, Piece};
 use bytes::BytesMut;
 use std::net::{Ipv4Addr, SocketAddr};

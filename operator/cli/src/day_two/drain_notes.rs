@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use althing_admin::client::AdminError;
 use althing_admin::disruption::{DisruptionReport, Impact, ShardImpact};
 use althing_crds::{RaftCluster, names};
-use althing_plan::advice::{Action, Advice};
+use althing_plan::cluster::advice::{Action, Advice};
 use futures::{StreamExt, stream};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;

@@ -5,7 +5,7 @@ use althing_admin::migration::{DepartureAction, DeparturePhase};
 use althing_admin::tenants::{TenantList, TenantPhase, state_id};
 use althing_crds::names::DEFAULT_KEYSPACE;
 use althing_crds::{RaftCluster, ShardLayout};
-use althing_plan::view::leader;
+use althing_plan::cluster::view::leader;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use serde_json::json;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use althing_admin::client::AdminError;
 use althing_admin::{NodeStatus, TransferLeaderRequest};
 use althing_crds::RaftCluster;
-use althing_plan::view::leader;
+use althing_plan::cluster::view::leader;
 use futures::future::join_all;
 use kube::ResourceExt;
 

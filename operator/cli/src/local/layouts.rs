@@ -10,15 +10,14 @@ use althing_admin::{Problem, ProblemReason};
 use althing_crds::{
     DeletionPolicy, KeyspaceSummary, ShardLayout, ShardLayoutStatus, ValidatedCluster, ValidatedLayout, names,
 };
-use althing_plan::Reason;
-use althing_plan::grace::ConditionHistory;
+use althing_plan::cluster::grace::ConditionHistory;
 use althing_plan::layout::ownership::{LayoutClaim, rivals};
 use althing_plan::layout::tenant::Binding;
 use althing_plan::layout::{
     ClusterSeen, LayoutObserved, LayoutStep, Obstacle, Seen, assess, changes, keyspaces, plan, undeclared,
 };
 use althing_plan::model::{Observed, Wait};
-use althing_plan::status;
+use althing_plan::{Reason, status};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::Resource;
 

@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 
 use althing_admin::NodeStatus;
 use althing_crds::{RaftClusterStatus, Retention, ValidatedCluster};
-use althing_plan::grace::ConditionHistory;
+use althing_plan::cluster::grace::ConditionHistory;
+use althing_plan::cluster::view;
 use althing_plan::model::{Desired, Observed, Ordinal, Plan, Slot, Volume, Workload};
-use althing_plan::{assess, explain, plan, view};
+use althing_plan::{assess, explain, plan};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};

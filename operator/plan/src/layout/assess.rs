@@ -12,8 +12,8 @@ use althing_crds::{KeyspaceSummary, LayoutOperation, ShardLayoutStatus, ShardSta
 
 use super::ownership::LayoutClaim;
 use super::{LayoutObserved, LayoutPlan, Obstacle, Seen, keyspace};
-use crate::space::{forecast, within_hours};
-use crate::view::{CAUGHT_UP_LAG, coarse_lag};
+use crate::cluster::space::{forecast, within_hours};
+use crate::cluster::view::{CAUGHT_UP_LAG, coarse_lag};
 use crate::{ConditionKind, ConditionState, ConditionStatus};
 
 /// The state of a layout.

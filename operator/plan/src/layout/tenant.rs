@@ -8,7 +8,7 @@ use k8s_openapi::jiff::Timestamp;
 
 use super::{LayoutObserved, LayoutPlan, LayoutStep, Obstacle, Seen, access, ownership};
 use crate::Reason;
-use crate::space::within_hours;
+use crate::cluster::space::within_hours;
 
 /// Long enough for a mistake to be noticed after a weekend or a short holiday.
 const DELETION_GRACE_SECONDS: u32 = 7 * 86_400;

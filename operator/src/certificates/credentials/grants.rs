@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::certificates::inspect::{Bundle, Pair, bundle, signed, to_pem, validity};
 use crate::certificates::issue;
-use crate::member_sets::digest;
+use crate::cluster::member_sets::digest;
 
 /// A Secret of `spec.deliverTo`, or a platform that reads it. Its name is stored.
 pub(super) fn holder(to: &SecretDelivery, platform: Option<HostingPlatform>) -> String {
@@ -164,7 +164,7 @@ mod stored {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::build::fixtures::cluster;
+    use crate::cluster::build::fixtures::cluster;
 
     #[test]
     fn a_renewal_keeps_the_former_certificate_valid_and_the_bundle_small() {

@@ -9,8 +9,8 @@ use althing_plan::layout::Obstacle;
 use althing_plan::migration::state;
 use kube::ResourceExt;
 
-use crate::apply::namespace_of;
 use crate::certificates::authority_digests;
+use crate::cluster::apply::namespace_of;
 use crate::context::Context;
 use crate::error::Error;
 use crate::layout::cache::SharedRecord;

@@ -6,12 +6,12 @@ use k8s_openapi::api::batch::v1::Job;
 use kube::{Resource, ResourceExt};
 use serde_json::json;
 
-use crate::apply::namespace_of;
 use crate::backup::job::{
     CERTIFICATES, Details, JobCommand, admin_flags, certificate_flags, job_of, login_variables, operator_certificate,
     secret_volume, variables,
 };
-use crate::member_sets::digest;
+use crate::cluster::apply::namespace_of;
+use crate::cluster::member_sets::digest;
 use crate::settings::Settings;
 
 /// The annotation with the id of its order.

@@ -28,15 +28,15 @@ use kube::{Api, ResourceExt};
 
 pub(super) use self::cluster::{MigrationCluster, depart};
 pub(super) use self::queue::{MigrationQueue, open_migrations};
-use crate::apply::namespace_of;
 use crate::apply_status::Unseen;
 use crate::backup::job_state;
+use crate::cluster::apply::namespace_of;
 use crate::context::Context;
 use crate::error::{Error, is_not_found};
 use crate::finalizer::set_finalizer;
-use crate::health::RARELY;
-use crate::installation::ELSEWHERE;
-use crate::turn;
+use crate::runtime::health::RARELY;
+use crate::runtime::installation::ELSEWHERE;
+use crate::runtime::turn;
 
 /// While the tenant's writes may be stopped.
 const WHILE_SWITCHING: Duration = Duration::from_millis(200);

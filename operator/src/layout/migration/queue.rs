@@ -13,7 +13,7 @@ use kube::api::ListParams;
 use kube::core::DeserializeGuard;
 use kube::{Api, ResourceExt};
 
-use crate::apply::namespace_of;
+use crate::cluster::apply::namespace_of;
 use crate::context::Context;
 use crate::error::{Error, is_not_found};
 use crate::layout::cache::SharedRecord;

@@ -26,11 +26,13 @@ pub(super) struct Admins {
 impl Admins {
     /// Those that the command line names.
     pub(super) fn of(members: &Members) -> Result<Self, Error> {
-// The port has few places.
-let mut connector = members.admin_tls()?.admin_connector(|builder| builder.pool_max_idle_per_host(0))?;
-connector.timeouts = AdminTimeouts::all(ANSWER_TIMEOUT);
+        // The port has few places.
+        let mut connector = members
+            .admin_tls()?
+            .admin_connector(|builder| builder.pool_max_idle_per_host(0))?;
+        connector.timeouts = AdminTimeouts::all(ANSWER_TIMEOUT);
         Ok(Self {
-connector,
+            connector,
             urls: members.admin.iter().map(|address| url(address)).collect(),
             keyspace: members.keyspace().to_owned(),
         })
@@ -68,14 +70,13 @@ connector,
         while let Some((url, answer)) = answers.next().await {
             match answer {
                 Ok(answer) => return Ok(answer.into()),
-Err(AdminError::Refused { problem, .. }) => return Err(problem.message),
-Err(AdminError::Status { .. }) => return Err("--admin names another port".to_owned()),
-Err(AdminError::Silent { why, .. }) => causes.push(format!("{url}: {why}")),
+                Err(AdminError::Refused { problem, .. }) => return Err(problem.message),
+                Err(AdminError::Status { .. }) => return Err("--admin names another port".to_owned()),
+                Err(AdminError::Silent { why, .. }) => causes.push(format!("{url}: {why}")),
             }
         }
         Err(causes.join("\n  "))
     }
-
 }
 
 fn shard(info: &ShardInfo, source: RevisionSource) -> Option<Shard> {

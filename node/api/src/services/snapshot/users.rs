@@ -1,9 +1,9 @@
 //! The users in a database file of etcd: how they get into one, and out of it again.
 
 use super::rows::{Bucket, Rows, named, number};
+use crate::auth::logins::{HASH_COST_MAX, is_usable, new_secret, random};
 use crate::errors::auth_refused;
 use crate::keyspace::{AuthCommand, AuthError, AuthState};
-use crate::logins::{HASH_COST_MAX, is_usable, new_secret, random};
 use crate::pb::authpb;
 use crate::services::auth::{grant_of, permission};
 use althing_auth::{PermittedKeys, Role, SavedUsers, User};

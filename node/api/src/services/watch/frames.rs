@@ -2,7 +2,7 @@
 //! lasts, and would copy a large revision whole.
 
 use super::responses::WatchResponse;
-use crate::admission::PIECE_BYTES;
+use crate::limits::admission::PIECE_BYTES;
 use crate::services::stream::Answers;
 use bytes::{BufMut, Bytes};
 use futures::{StreamExt, stream};

@@ -1,18 +1,18 @@
 //! Members in memory: what is written is applied at once, and time passes only when all tasks wait.
 
-use crate::lifecycle::{LifecycleError, ReplicaRegister};
-use crate::lock_queues::LockQueues;
-use crate::message::{Newest, ShardRequest, ShardResponse};
+use crate::keyspace::lock_queues::LockQueues;
+use crate::limits::tenants::Tenants;
 use crate::platform::{
     CallError, ChangesAnswer, Env, GroupRequest, HashAnswer, Lifecycle, Platform, ReplicaError, Replicas, Rpc, Store,
     TxnAnswer,
 };
-use crate::replica_command::ViewDto;
-use crate::replica_query::ReplicaQuery;
+use crate::replicas::lifecycle::{LifecycleError, ReplicaRegister};
 use crate::request_layer::RequestLayer;
+use crate::rpc::message::{Newest, ShardRequest, ShardResponse};
+use crate::rpc::replica_command::ViewDto;
+use crate::rpc::replica_query::ReplicaQuery;
 use crate::stand_in::{common_replicas, fixed_replicas};
 use crate::task::Task;
-use crate::tenants::Tenants;
 use crate::watch::{Feeds, WatchRequest, WatchSession};
 use althing_raft::entry::{ConfigState, SnapshotMeta};
 use althing_raft::ids::{GroupId, LogPosition, MemberId, Now, Term};

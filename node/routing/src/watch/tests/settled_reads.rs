@@ -1,4 +1,4 @@
-//! Reads of one shard among several, from the member's own replica (`crate::settled_reads`).
+//! Reads of one shard among several, from the member's own replica (`crate::revisions::settled_reads`).
 
 use super::member::{Cluster, Member};
 use super::{ONE, SECOND, sequence, settle};

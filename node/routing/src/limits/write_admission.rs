@@ -1,0 +1,302 @@
+//! Admits each write at the voter that proposes it, wherever its client is: by what it writes, against its shard's allowance.
+//!
+//! The allowance is what the keyspace's quota and the room of the shard's majority leave. Large writes that are under way count
+//! against it, and further ones wait until those are applied and their real size is known.
+
+use crate::health::{self, Sickness};
+use crate::keyspace::needs_room;
+use crate::keyspace::quota::size_here;
+use crate::limits::tenants::memory::MemoryUse;
+use crate::platform::{Env, Platform};
+use crate::queue::{FairLock, within};
+use crate::replicas::local::failed;
+use althing_raft::ids::{GroupId, Now};
+use althing_raft::roster::Footprint;
+use althing_shard::txn::lock_wait;
+use althing_store::KeyspaceError;
+use althing_store::ops::{Command, Op, OpError, ShardCommand, Txn};
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A smaller write is not counted: the bound on the number of requests covers it.
+pub(crate) const SMALL_WRITE_BYTES: usize = 4 << 10;
+/// What a copy of a stored value counts at least: etcd's largest request. A put that is just ahead of it may be that large.
+const COPY_BYTES_ASSUMED: u64 = 3 << 19;
+/// Bytes that may be under way in a shard beside a command that copies values. No other bound sees those.
+const COPY_WINDOW_BYTES: u64 = 24 << 20;
+/// What one command may copy in any case, and the part of the member's free memory that it may take otherwise.
+const COMMAND_COPIES_MIN: u64 = 16 << 20;
+const COMMAND_COPIES_SHARE: u64 = 8;
+/// How long copies still count after their client has gone: they may be in the log.
+const ABANDONED_FOR: Duration = Duration::from_secs(2);
+/// Longest wait for the writes ahead: less than the five seconds of etcdctl.
+const WAIT_MAX: Duration = Duration::from_secs(4);
+const WAIT_STEP: Duration = Duration::from_millis(2);
+/// The shortest wait for locks. Only a shard's leader takes a command that may wait.
+pub(crate) const WAIT_MIN: Duration = Duration::from_millis(1);
+/// Once it is its turn, a large write has more time than a small one: one part in so many of a request's time.
+const LARGE_WRITE_PARTS: u32 = 5;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum WriteCost {
+    Small,
+    /// It counts against its shard's allowance, or takes several rounds.
+    Large,
+}
+
+impl WriteCost {
+    /// `bytes` is the command's encoded size.
+    pub(crate) fn of(command: &Command, bytes: usize) -> Self {
+        if needs_room(command) && (bytes > SMALL_WRITE_BYTES || !copied_keys(command).is_empty()) {
+            Self::Large
+        } else {
+            Self::Small
+        }
+    }
+
+    /// How long a write with this deadline may still wait in all: for the writes ahead, for memory and for locks. If it began later,
+    /// it might end with an unknown outcome.
+    pub(crate) fn patience(self, platform: &impl Platform, end: Now) -> Duration {
+        let now = platform.now();
+        let longer = match self {
+            Self::Small => Duration::ZERO,
+            Self::Large => platform.deadline().since(now) / LARGE_WRITE_PARTS,
+        };
+        lock_wait(end.since(now).saturating_sub(longer))
+    }
+}
+
+/// Refuses a write that is not admitted in time.
+pub(crate) async fn admitted_within<T>(
+    env: &impl Env,
+    limit: Duration,
+    admitted: impl Future<Output = Result<T, KeyspaceError>>,
+) -> Result<T, KeyspaceError> {
+    within(admitted, env.sleep(limit))
+        .await
+        .ok_or(KeyspaceError::TooManyRequests)?
+}
+
+#[derive(Default)]
+struct UnderWay {
+    bytes: u64,
+    /// Bytes that count until a time.
+    abandoned: (u64, Now),
+}
+
+/// The large writes of one shard.
+#[derive(Default)]
+struct WriteWindow {
+    under_way: Mutex<UnderWay>,
+    line: FairLock,
+}
+
+impl WriteWindow {
+    fn lock(&self) -> MutexGuard<'_, UnderWay> {
+        self.under_way.lock()
+    }
+
+    fn bytes(&self, now: Now) -> u64 {
+        let mut under_way = self.lock();
+        if under_way.abandoned.1 <= now {
+            under_way.abandoned.0 = 0;
+        }
+        under_way.bytes + under_way.abandoned.0
+    }
+}
+
+struct CountedWrite {
+    window: Arc<WriteWindow>,
+    bytes: u64,
+    /// Until when it counts if it is dropped before its end.
+    lingers_until: Option<Now>,
+}
+
+impl Drop for CountedWrite {
+    fn drop(&mut self) {
+        let mut under_way = self.window.lock();
+        under_way.bytes -= self.bytes;
+        if let Some(until) = self.lingers_until {
+            under_way.abandoned = (under_way.abandoned.0 + self.bytes, under_way.abandoned.1.max(until));
+        }
+    }
+}
+
+/// An admitted write.
+#[must_use]
+pub(crate) struct WritePermit(Option<Box<CountedWrite>>);
+
+impl WritePermit {
+    /// Its replica has responded.
+    pub(crate) fn end(self) {
+        if let Some(mut counted) = self.0 {
+            counted.lingers_until = None;
+        }
+    }
+}
+
+pub(crate) struct WriteAdmission<P> {
+    platform: P,
+    /// Idle ones go when another one comes.
+    windows: Mutex<BTreeMap<GroupId, Arc<WriteWindow>>>,
+}
+
+fn is_load(command: &Command) -> bool {
+    matches!(command, Command::Shard(ShardCommand::Load { .. }))
+}
+
+impl<P: Platform> WriteAdmission<P> {
+    pub(crate) fn new(platform: P) -> Self {
+        Self {
+            platform,
+            windows: Mutex::default(),
+        }
+    }
+
+    /// Bytes that the majority of a shard has room for. A load may take more than its keyspace's share of the memory.
+    pub(crate) fn room(&self, group: GroupId, is_load: bool) -> u64 {
+        let (platform, tenants) = (&self.platform, self.platform.tenants());
+        let keyspace = || tenants.keyspace_of(group);
+        let own = if platform.short_of_memory() || (!is_load && tenants.is_over_share(keyspace)) {
+            Err(Sickness::MemoryFull)
+        } else {
+            Some(platform.disk_room())
+                .filter(|room| *room > 0)
+                .ok_or(Sickness::VolumeFull)
+        };
+        health::majority_room(platform, group, own, &|| (!is_load).then(keyspace))
+    }
+
+    /// `bytes` is the command's encoded size.
+    ///
+    /// # Errors
+    /// `NoSpace`; `TooLarge` if it copies too much; `TooManyRequests` if it would wait too long; `Stopped` at a member without a
+    /// vote, whose room does not matter.
+    pub(crate) async fn admit(
+        &self,
+        group: GroupId,
+        command: &Command,
+        bytes: usize,
+        cost: WriteCost,
+    ) -> Result<WritePermit, KeyspaceError> {
+        let grows = needs_room(command);
+        if group == GroupId::META || (!grows && matches!(command, Command::Shard(_))) {
+            return Ok(WritePermit(None));
+        }
+        if cost == WriteCost::Large {
+            return Box::pin(self.admit_large(group, command, bytes as u64)).await;
+        }
+        let is_full = if grows {
+            self.room(group, is_load(command)) == 0
+        } else {
+            self.platform.out_of_space()
+        };
+        if is_full {
+            Err(self.no_space(group))
+        } else {
+            Ok(WritePermit(None))
+        }
+    }
+
+    fn no_space(&self, group: GroupId) -> KeyspaceError {
+        if self.platform.is_voter(group) {
+            OpError::NoSpace.into()
+        } else {
+            KeyspaceError::Stopped
+        }
+    }
+
+    fn allowance(&self, group: GroupId, command: &Command) -> u64 {
+        let tenants = self.platform.tenants();
+        let quota = tenants.get(tenants.keyspace_of(group)).quota_bytes();
+        let held = || size_here(&self.platform, group).unwrap_or_default();
+        let free = quota
+            .filter(|_| !is_load(command))
+            .map_or(u64::MAX, |quota| quota.saturating_sub(held()));
+        free.min(self.room(group, is_load(command)))
+    }
+
+    fn window(&self, group: GroupId) -> Arc<WriteWindow> {
+        let mut windows = self.windows.lock();
+        if !windows.contains_key(&group) {
+            let now = self.platform.now();
+            windows.retain(|_, window| Arc::strong_count(window) > 1 || window.bytes(now) > 0);
+        }
+        Arc::clone(windows.entry(group).or_default())
+    }
+
+    async fn admit_large(&self, group: GroupId, command: &Command, bytes: u64) -> Result<WritePermit, KeyspaceError> {
+        let (platform, window, keys) = (&self.platform, self.window(group), copied_keys(command));
+        let store = platform.store(group).ok_or(KeyspaceError::Stopped)?;
+        let copied = |least: u64| keys.iter().map(|key| store.stored_bytes(key).max(least)).sum::<u64>();
+        let (cost, copies) = (bytes + copied(COPY_BYTES_ASSUMED), !keys.is_empty());
+        let fits = || match self.allowance(group, command) {
+            0 => Err(self.no_space(group)),
+            allowance => {
+                let (ahead, most) = (
+                    window.bytes(platform.now()),
+                    if copies { COPY_WINDOW_BYTES } else { u64::MAX },
+                );
+                Ok(ahead == 0 || ahead + cost <= allowance.min(most))
+            }
+        };
+        // Commands that copy stand in line in any case, or a large one would never find the window empty.
+        let mut turn = None;
+        if copies || !fits()? {
+            let tenants = platform.tenants();
+            let memory = tenants
+                .memory()
+                .try_reserve(tenants.account(group, MemoryUse::Copy), bytes);
+            let _memory = memory.ok_or(KeyspaceError::TooManyRequests)?;
+            let wait = async {
+                let turn = window.line.lock().await;
+                while !fits()? {
+                    platform.sleep(WAIT_STEP).await;
+                }
+                Ok::<_, KeyspaceError>(turn)
+            };
+            turn = Some(
+                within(wait, platform.sleep(WAIT_MAX))
+                    .await
+                    .ok_or(KeyspaceError::TooManyRequests)??,
+            );
+        }
+        let copied_max = COMMAND_COPIES_MIN.max(platform.deletion_bytes_max() / COMMAND_COPIES_SHARE);
+        if cost - bytes > copied_max {
+            // This replica may lack the puts that made the values large.
+            platform.catch_up(group, Footprint::All).await.map_err(failed)?;
+            if copied(0) > copied_max {
+                return Err(KeyspaceError::TooLarge);
+            }
+        }
+        window.lock().bytes += cost;
+        drop(turn);
+        Ok(WritePermit(Some(Box::new(CountedWrite {
+            window: Arc::clone(&window),
+            bytes: cost,
+            lingers_until: copies.then(|| platform.now().after(ABANDONED_FOR)),
+        }))))
+    }
+}
+
+/// The keys whose stored values a command may write again, by puts with `ignore_value`.
+pub(crate) fn copied_keys(command: &Command) -> Vec<&[u8]> {
+    fn collect<'c>(txn: &'c Txn, keys: &mut Vec<&'c [u8]>) {
+        for op in txn.success.iter().chain(&txn.failure) {
+            match op {
+                Op::Put(put) if put.value.is_none() => keys.push(&put.key),
+                Op::Txn(inner) => collect(inner, keys),
+                Op::Put(_) | Op::Range(_) | Op::Delete(_) | Op::Lease(_) => {}
+            }
+        }
+    }
+    let mut keys = Vec::new();
+    match command {
+        Command::Put(put) if put.value.is_none() => keys.push(&put.key[..]),
+        Command::Txn(txn) | Command::Shard(ShardCommand::Prepare { part: txn, .. }) => collect(txn, &mut keys),
+        Command::Put(_) | Command::Delete(_) | Command::Compact(_) | Command::Shard(_) => {}
+    }
+    keys
+}
