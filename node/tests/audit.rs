@@ -13,6 +13,7 @@ use althing_api::pb::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, AuthenticateRequest,
     DeleteRangeRequest, RequestOp, SnapshotRequest, TxnRequest,
 };
+use althing_api::pb::metadata::{PART, PLATFORM_TOKEN, USERS};
 use expect_test::expect;
 use serde_json::{Value, json};
 use std::slice::from_ref;
@@ -122,8 +123,18 @@ async fn clients_leave_a_line_for_what_an_auditor_asks_about_and_no_secret() {
     };
     kv.txn(with(&root, txn)).await.unwrap();
     let mut maintenance = MaintenanceClient::new(blue.clone());
+    // Only the first is a continuous backup's look at the users, which leaves no line.
+    let token = call(from_ref(&node), "POST platform-token", json!({}), 200).await["token"].take();
+    for token in [token.as_str(), None] {
+        let mut request = with(&root, SnapshotRequest {});
+        request.metadata_mut().insert(PART, USERS.parse().unwrap());
+        if let Some(token) = token {
+            request.metadata_mut().insert(PLATFORM_TOKEN, token.parse().unwrap());
+        }
+        maintenance.snapshot(request).await.unwrap();
+    }
     maintenance.snapshot(with(&root, SnapshotRequest {})).await.unwrap();
-    let log = log_with(&node, r#""action":"snapshot""#).await;
+    let log = log_with(&node, "keys and users").await;
     expect![[r#"
         user.add ok by - at 127.: root
         user.add ok by - at 127.: app
@@ -134,6 +145,7 @@ async fn clients_leave_a_line_for_what_an_auditor_asks_about_and_no_secret() {
         role.add denied by app at 127.: mine
         range.delete ok by root at 127.: [a/, a0)
         range.delete ok by root at 127.: [b/, b0)
+        snapshot ok by root at 127.: users
         snapshot ok by root at 127.: keys and users
     "#]]
     .assert_eq(&summary(&log));

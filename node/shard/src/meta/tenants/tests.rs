@@ -132,6 +132,14 @@ fn the_level_closes_new_tenants_and_those_with_a_ca_and_leaves_the_others_to_the
 }
 
 #[test]
+fn a_keyspaces_access_is_read_and_written_as_recorded() {
+    let recorded =
+        r#"{"clusterClients":"Refused","ownAuthoritiesOnly":true,"recipients":["blue/etcd"],"declaredBy":"7f3a"}"#;
+    let access: KeyspaceAccess = serde_json::from_str(recorded).unwrap();
+    assert_eq!(serde_json::to_string(&access).unwrap(), recorded);
+}
+
+#[test]
 fn access_outlives_a_request_without_it_and_a_rollback_and_comes_along_with_a_new_tenants_load() {
     let (mut meta, closed) = Meta::closed();
     meta.run(|map| Ok(map.upkeep(0, || None)));
