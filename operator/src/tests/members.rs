@@ -171,7 +171,7 @@ pub(super) fn refuse(status: StatusCode, reason: ProblemReason) -> Response {
 }
 
 pub(super) fn done() -> Answer {
-    Ok(StatusCode::OK.into_response())
+    Ok(Json(()).into_response())
 }
 
 async fn status(State(here): State<Here>) -> Answer {

@@ -398,9 +398,9 @@ mod tests {
             usage("orders-1", &silent, None, None),
         ];
         expect![[r#"
-            MEMBER     CPU    MEMORY   DISK   FREE   SHARDS   LEADS   REQUESTS/S   CONNECTIONS   REASON
-            orders-0   120m   65 MiB   3 B    3 B    2        2       12.5         -             -
-            orders-1   -      -        -      -      -        -       -            -             it answers 503
+            MEMBER     CPU    MEMORY     DISK   FREE   SHARDS   LEADS   REQUESTS/S   CONNECTIONS   REASON
+            orders-0   120m   65.0 MiB   3 B    3 B    2        2       12.5         -             -
+            orders-1   -      -          -      -      -        -       -            -             it answers 503
         "#]]
         .assert_eq(&shown(Paint::Mono, Output::Table, &all).unwrap());
         assert_eq!(rate(Some(&now), &before), None, "it has started anew");

@@ -373,13 +373,13 @@ mod tests {
             shown(Kind::Operations, Output::Table, false),
         ];
         expect![[r#"
-            NAMESPACE   CLUSTER   KEYSPACE   ID   RANGE      STATE       LEADER     VOTERS              SIZE      LAG    SLEEPS
-            shop        orders    default    1    [.., /m)   Serving     orders-0   orders-0,orders-1   896 KiB   0      no
-            shop        orders    default    4    [/m, ..)   Splitting   -          orders-1            12 B      2048   yes
+            NAMESPACE   CLUSTER   KEYSPACE   ID   RANGE      STATE       LEADER     VOTERS              SIZE        LAG    SLEEPS
+            shop        orders    default    1    [.., /m)   Serving     orders-0   orders-0,orders-1   896.0 KiB   0      no
+            shop        orders    default    4    [/m, ..)   Splitting   -          orders-1            12 B        2048   yes
             and 7 more shards of keyspace default
 
-            CLUSTER   KEYSPACE   LAYOUT   SHARDS   REVISIONS   SIZE    ENDPOINT               READY   REASON
-            orders    default    orders   2 of 3   Sequenced   3 MiB   orders.shop.svc:2379   False   Splitting
+            CLUSTER   KEYSPACE   LAYOUT   SHARDS   REVISIONS   SIZE      ENDPOINT               READY   REASON
+            orders    default    orders   2 of 3   Sequenced   3.5 MiB   orders.shop.svc:2379   False   Splitting
 
             CLUSTER   KEYSPACE   ID   KIND    SHARDS   PHASE   REASON
             orders    default    5    Split   4,6      Cut     3 shards are desired
@@ -428,10 +428,10 @@ mod tests {
     fn a_clusters_status_has_a_section_for_each_keyspace() {
         expect![[r#"
 
-            Keyspace default is not ready (Splitting: 2 of 3 shards; Split of shard 4 (Cut): 3 shards are desired)   shards 2/3   size 3 MiB   endpoint orders.shop.svc:2379
-            ID   RANGE      STATE       LEADER     VOTERS              SIZE      LAG
-            1    [.., /m)   Serving     orders-0   orders-0,orders-1   896 KiB   0
-            4    [/m, ..)   Splitting   -          orders-1            12 B      2048
+            Keyspace default is not ready (Splitting: 2 of 3 shards; Split of shard 4 (Cut): 3 shards are desired)   shards 2/3   size 3.5 MiB   endpoint orders.shop.svc:2379
+            ID   RANGE      STATE       LEADER     VOTERS              SIZE        LAG
+            1    [.., /m)   Serving     orders-0   orders-0,orders-1   896.0 KiB   0
+            4    [/m, ..)   Splitting   -          orders-1            12 B        2048
             and 7 more shards of keyspace default
 
             ID   KIND    SHARDS   PHASE   REASON
