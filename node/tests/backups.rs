@@ -91,6 +91,16 @@ async fn guard(node: &Node, password: &str) {
     auth.auth_enable(AuthEnableRequest {}).await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_source_with_a_user_logs_in_once_that_is_needed() {
+    let node = written().await;
+    let source = source_as_root(&node, "secret").await.unwrap();
+    guard(&node, "secret").await;
+    let revision = source.head().await.unwrap().revision;
+    assert!(!source.page(revision, None).await.unwrap().rows.is_empty());
+    assert!(source.users().await.unwrap().is_some());
+}
+
 async fn source_as_root(node: &Node, password: &str) -> Result<EtcdSource, BackupError> {
     source(node).with_user("root".to_owned(), password.to_owned()).await
 }

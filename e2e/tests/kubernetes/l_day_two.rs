@@ -174,3 +174,20 @@ fn a_mistyped_class_is_named_and_survives_no_recreation_and_an_enlarged_volume_k
     assert_eq!(cluster.kubectl(&["get", "pvc", sizes]), "1Gi 5Gi 1Gi");
     cluster.delete();
 }
+
+#[test]
+#[ignore = "needs the bed: cargo xtask e2e"]
+fn the_plugin_reads_and_changes_members_behind_tls() {
+    let testbed = testbed();
+    install_operator(&testbed, &[]);
+    let cluster = Cluster::declare(&testbed, "plugin", 3, "  tls: {mode: Auto}\n");
+    cluster.wait_ready(3, CHANGE_LIMIT);
+    let plugin = |command: &str| {
+        let args = [command, &cluster.name, "--kube", "--namespace", &cluster.namespace];
+        insist(command, || run(testbed.command(cli())?.args(args)))
+    };
+    let used = plugin("top");
+    assert!(used.lines().count() == 4 && !used.contains("REASON"), "{used}");
+    assert!(plugin("tenants").contains("default"));
+    plugin("transfer-leader");
+}

@@ -111,6 +111,7 @@ mod tests {
             marks: vec![Mark { time: 100, revision: 3 }],
             encryption: None,
             users: objects.pop(),
+            needs_login: false,
             objects,
         };
         seeds.push(manifest.encode());

@@ -37,6 +37,9 @@ pub struct Manifest {
     /// The object with the users; absent: this backup does not have them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub users: Option<ObjectRecord>,
+    /// Whether clients had to log in when this segment was saved. It shows the loss of the record that has their users.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_login: bool,
 }
 
 /// What is in a backup.
@@ -166,6 +169,7 @@ mod tests {
             encryption: None,
             objects: Vec::new(),
             users: None,
+            needs_login: false,
         };
         assert_eq!(
             manifest.folder(),
@@ -174,6 +178,10 @@ mod tests {
         assert_eq!(Manifest::decode("m", &manifest.encode()), Ok(manifest.clone()));
         // A backup without users looks as all did before users were saved.
         assert!(!String::from_utf8(manifest.encode()).unwrap().contains("users"));
+        let guarded = String::from_utf8(manifest.encode())
+            .unwrap()
+            .replacen('{', r#"{"needsLogin":true,"#, 1);
+        assert!(Manifest::decode("m", guarded.as_bytes()).unwrap().needs_login);
         manifest.format = FORMAT + 1;
         let newer = BackupError::Format {
             object: "m".to_owned(),

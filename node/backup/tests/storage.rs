@@ -21,6 +21,7 @@ fn manifest(content: Content) -> Manifest {
         encryption: None,
         objects: Vec::new(),
         users: None,
+        needs_login: false,
     }
 }
 

@@ -16,6 +16,7 @@ use althing_raft::ids::Now;
 use althing_routing::keyspace::KeyspaceRouter;
 use althing_shard::map::KeyspaceId;
 use althing_shard::meta::tenants::{DepartureRecord, DepartureState, TenantMap, TenantRows};
+use althing_store::ops::OpError;
 use althing_store::{FREEZE_BIT, KeyspaceError};
 use axum::Json;
 use axum::extract::{Path, State};
@@ -140,7 +141,14 @@ pub(super) async fn close_departing(context: &Context, name: &str, operation: u6
     KeyspaceRouter::new(frozen.id, &context.layer)
         .close_frozen(table, operation)
         .await
-        .map_err(|error| unsealed(name, &error))?;
+        .map_err(|error| {
+            if matches!(error, KeyspaceError::Op(OpError::Stale)) && frozen.is_in_doubt(wall_seconds()) {
+                let why = "has a shard that never stopped for this switch, so no copy has all its writes; \
+                           open it by `althing migrate --resolve reopen-source`, and then move or delete it";
+                return refuse(ProblemReason::Invalid, format!("keyspace {name:?} {why}"));
+            }
+            unsealed(name, &error)
+        })?;
     tracing::info!(
         keyspace = name,
         to = frozen.to_name,

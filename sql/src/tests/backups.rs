@@ -52,6 +52,7 @@ async fn saved() -> (TempDir, Cli) {
             encryption: None,
             objects: Vec::new(),
             users: None,
+            needs_login: false,
         };
         let (leases, folder) = (Vec::new(), manifest.folder());
         let (record, bytes) = encode_object(&folder, "0.rows", &LoadBatch { leases, changes }, None).unwrap();

@@ -583,6 +583,8 @@ fn a_source_that_returns_after_its_tenant_has_moved_on_stays_closed() {
     let phases = names.map(|name| state(source, name)["departure"]["phase"].take());
     assert_eq!(json!(phases), json!(["Moved", "Frozen", "Moved", null, "Frozen"]));
 
+    let refusal = resolve(&bed, source, "red", "drop-copy").unwrap_err();
+    assert!(refusal.contains("is the source"), "{refusal}");
     for _ in 0..2 {
         resolve(&bed, source, "black", "reopen-source").unwrap();
         resolve(&bed, source, "red", "drop-source").unwrap();
@@ -599,6 +601,7 @@ fn a_source_that_returns_after_its_tenant_has_moved_on_stays_closed() {
     let mut mover = Background::start(&mut command, &bed.folder.path().join("again")).unwrap();
     await_line(&mover, "changes follow");
     mover.kill().unwrap();
+    resolve(&bed, &third, "white", "drop-copy").unwrap();
     let prepare = json!({"prepare": {"id": state(&third, "white")["load"]["id"], "note": ""}});
     admin(&third, "POST", "keyspaces/white/preparation", &prepare);
     resolve(&bed, &third, "white", "drop-copy").unwrap();

@@ -25,7 +25,8 @@ pub(crate) fn mergeable<'a>(backups: &'a [Manifest], encryption: Option<&Encrypt
     for history in histories(backups) {
         for chain in history.chains() {
             for small in chain.split(is_large) {
-                found.extend(groups(small));
+                let alike = small.chunk_by(|one, next| one.needs_login == next.needs_login);
+                found.extend(alike.flat_map(groups));
             }
         }
     }
@@ -77,6 +78,7 @@ pub(crate) fn merged(segments: &[&Manifest]) -> Option<Manifest> {
         encryption: first.encryption.clone(),
         objects: Vec::new(),
         users: None,
+        needs_login: last.needs_login,
     })
 }
 

@@ -28,6 +28,7 @@ fn manifest(cluster: &str, content: Content) -> Manifest {
         encryption: None,
         objects: Vec::new(),
         users: None,
+        needs_login: false,
     }
 }
 

@@ -162,9 +162,12 @@ impl Calls {
     }
 
     /// Whether the server has forgotten the login: an etcd does so after five minutes without a call, and when its users
-    /// change. A watch that is open is no call, and may be the only thing that happens for hours.
+    /// change. A watch that is open is no call, and may be the only thing that happens for hours. A login from before
+    /// `auth enable` has got no token.
     fn is_logged_out(&self, status: &Status) -> bool {
-        let forgotten = status.code() == Code::Unauthenticated || status.message().contains("auth store is old");
+        let says = |words: &str| status.message().contains(words);
+        let forgotten =
+            status.code() == Code::Unauthenticated || says("auth store is old") || says("user name is empty");
         self.login.is_some() && forgotten
     }
 

@@ -400,6 +400,7 @@ impl Backups<'_> {
             encryption: self.encryption(),
             objects: Vec::new(),
             users: None,
+            needs_login: false,
         }
     }
 
@@ -539,6 +540,7 @@ impl Backups<'_> {
             through: segment.through.0,
         };
         let mut manifest = self.manifest(head, content);
+        manifest.needs_login = LoginNeed::of(users.as_ref().or(saved)) == LoginNeed::WithUsers;
         let last = std::mem::replace(&mut manifest.marks, segment.marks);
         if manifest.marks.last().map(|mark| mark.revision) != Some(segment.through.0) {
             manifest.marks.extend(last);

@@ -237,7 +237,11 @@ impl Restore<'_> {
         };
         let bytes = self.storage.read(&path(part, object)).await?;
         let users = decode_users(&part.folder(), object, bytes, self.key)?;
-        Ok(Some(users).filter(|users| *users != Users::withheld()))
+        let is_later = |segment: &&&Manifest| segment.content.through() > part.content.through();
+        let needed_login = plan.segments.iter().filter(is_later).any(|segment| segment.needs_login);
+        // The record of `auth enable` is lost.
+        let are_outdated = needed_login && !users.needs_login();
+        Ok(Some(users).filter(|users| *users != Users::withheld() && !are_outdated))
     }
 
     async fn read(&self, part: &Manifest, object: &ObjectRecord) -> Result<LoadBatch, BackupError> {

@@ -112,14 +112,19 @@ async fn serve_copy(
     })
 }
 
+/// A load that is not prepared stays: it may be a restore's, and no switch lets it serve.
 async fn drop_copy(target: &AdminTarget, state: &MigrationState) -> Result<TransferReport, TransferError> {
     let keyspace = &target.keyspace;
-    if let Some((id, true)) = copy_of_cluster(state, keyspace)? {
+    let dropped = if let Some((id, true)) = copy_of_cluster(state, keyspace)? {
         target.prepare(PreparationAction::Abort(id)).await?;
         target.prepare(PreparationAction::Release(id)).await?;
-    } else if let Some(load) = state.load.as_ref().filter(|_| state.tenant.is_none()) {
-        target.cancel_load(load.id).await?;
-    }
+        format!("the copy of {keyspace} is dropped")
+    } else if let Some(left) = &state.departure {
+        let why = format!("this cluster is the source of {keyspace}");
+        return Err(unchanged(&why, &format!("name the target, {}", left.to_name)));
+    } else {
+        format!("this cluster has no copy of {keyspace} that could serve; nothing was changed")
+    };
     if serves(&target.migration().await?) {
         let why = format!("{keyspace} serves in this cluster");
         return Err(unchanged(
@@ -127,11 +132,7 @@ async fn drop_copy(target: &AdminTarget, state: &MigrationState) -> Result<Trans
             "check that this is the target; if so, it has the tenant",
         ));
     }
-    Ok(report(
-        keyspace,
-        false,
-        format!("this cluster has no copy of {keyspace} any more"),
-    ))
+    Ok(report(keyspace, false, dropped))
 }
 
 async fn reopen_source(source: &AdminTarget, state: &MigrationState) -> Result<TransferReport, TransferError> {

@@ -138,6 +138,7 @@ mod tests {
                 changes: 12,
             }],
             users: None,
+            needs_login: false,
         };
         let all = [
             manifest(Content::Full { revision: 13 }),

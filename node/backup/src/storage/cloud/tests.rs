@@ -150,6 +150,7 @@ async fn keeps_backups(bucket: &Bucket, storage: &Storage) {
         encryption: None,
         objects: Vec::new(),
         users: None,
+        needs_login: false,
     };
     let folder = manifest.folder();
     let (rows, json) = (format!("{folder}/00000000.rows"), format!("{folder}/{MANIFEST}"));

@@ -159,13 +159,16 @@ async fn changes_that_are_saved_without_their_users_do_not_pass_for_open_by_earl
 }
 
 #[tokio::test]
-async fn changes_after_auth_enable_stay_closed_without_the_record_that_follows_them() {
-    for hides_users in [false, true] {
+async fn changes_after_auth_enable_stay_closed_without_the_record_before_or_after_them() {
+    for (hides_users, is_before) in [(false, false), (true, false), (false, true), (true, true)] {
         let (etcd, storage) = (Etcd::new(3), in_memory(""));
         let (backups, restore) = (backups(&etcd, &storage), restore_of(&storage, &|_| {}));
         save_all(&backups).await.unwrap();
+        etcd.change(|history| (history.users, history.hides_users) = (users("root"), hides_users));
+        if is_before {
+            save_changes(&backups).await.unwrap();
+        }
         etcd.change(|history| {
-            (history.users, history.hides_users) = (users("root"), hides_users);
             history.put("secret", 0);
         });
         save_changes(&backups).await.unwrap();
@@ -174,6 +177,21 @@ async fn changes_after_auth_enable_stay_closed_without_the_record_that_follows_t
         storage.delete(&record.unwrap().folder()).await.unwrap();
         let found = restore.find(Point::Latest, restore::RestoreOptions::default()).await;
         assert_ne!(found.unwrap().1, crate::LoginNeed::Open);
+    }
+}
+
+#[tokio::test]
+async fn changes_before_auth_disable_do_not_keep_a_later_restore_closed() {
+    let (etcd, storage) = (Etcd::new(3), in_memory(""));
+    let (backups, restore) = (backups(&etcd, &storage), restore_of(&storage, &|_| {}));
+    for present in [users("root"), users("root"), Users::default(), Users::default()] {
+        etcd.change(|history| {
+            history.users = present.clone();
+            history.put("key", 0);
+        });
+        save_changes(&backups).await.unwrap();
+        let found = restore.find(Point::Latest, restore::RestoreOptions::default()).await;
+        assert_eq!(found.unwrap().1, crate::LoginNeed::of(Some(&present)));
     }
 }
 
