@@ -3,7 +3,7 @@
 use crate::auth::with;
 use crate::keyspaces::{asked, channel, put};
 use crate::many_tenants::create_as;
-use crate::staged_loads::call;
+use crate::staged_loads::{call, platform_token};
 use crate::support::{Node, eventually};
 use althing_api::pb::etcdserverpb::auth_client::AuthClient;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
@@ -124,8 +124,8 @@ async fn clients_leave_a_line_for_what_an_auditor_asks_about_and_no_secret() {
     kv.txn(with(&root, txn)).await.unwrap();
     let mut maintenance = MaintenanceClient::new(blue.clone());
     // Only the first is a continuous backup's look at the users, which leaves no line.
-    let token = call(from_ref(&node), "POST platform-token", json!({}), 200).await["token"].take();
-    for token in [token.as_str(), None] {
+    let token = platform_token(from_ref(&node)).await;
+    for token in [Some(token), None] {
         let mut request = with(&root, SnapshotRequest {});
         request.metadata_mut().insert(PART, USERS.parse().unwrap());
         if let Some(token) = token {

@@ -471,6 +471,19 @@ async fn a_member_that_is_told_of_a_missed_revocation_closes_the_port_until_it_h
     header(&blue).await;
 }
 
+/// The leader makes it a moment after the bootstrap.
+pub(crate) async fn platform_token(nodes: &[Node]) -> String {
+    eventually("there is a token", || async {
+        let response: Value =
+            serde_json::from_slice(&send(nodes, "POST platform-token", Bytes::new()).await.1).unwrap();
+        response["token"]
+            .as_str()
+            .map(str::to_owned)
+            .ok_or(response.to_string())
+    })
+    .await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_platforms_token_lifts_a_rate_limit() {
     let limits = KeyspaceLimits {
@@ -479,15 +492,7 @@ async fn only_the_platforms_token_lifts_a_rate_limit() {
     };
     let (nodes, blue) = start(1, KeyspaceRequest { limits, ..layout(1) }).await;
     header(&blue).await;
-    let token = eventually("there is a token", || async {
-        let response: Value =
-            serde_json::from_slice(&send(&nodes, "POST platform-token", Bytes::new()).await.1).unwrap();
-        response["token"]
-            .as_str()
-            .map(str::to_owned)
-            .ok_or(response.to_string())
-    })
-    .await;
+    let token = platform_token(&nodes).await;
     for (token, is_exempt) in [(&token[..31], false), (&"0".repeat(32), false), (&token, true)] {
         let reads = (0..50).map(async |_| {
             let mut request = tonic::Request::new(all_keys());
