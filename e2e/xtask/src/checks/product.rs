@@ -16,7 +16,7 @@ pub(super) const CHECKS: &[Check] = &[
 ];
 
 /// Parts of the names of tests that need the machine for themselves. `.config/nextest.toml` tells nextest the same.
-const EXCLUSIVE: [&str; 9] = [
+const EXCLUSIVE: [&str; 10] = [
     "a_leader_whose_disk_does_not_answer",
     "shards::clients_that_want_the_same_keys",
     "shards::shards_under_transactions",
@@ -26,6 +26,7 @@ const EXCLUSIVE: [&str; 9] = [
     "bad_input::clients_that_stop_in_the_middle",
     "no_flood_of_one_tenant",
     "whatever_ails_the_meta_leader",
+    "writes_that_wait_for_admission",
 ];
 
 /// Without nextest, Cargo runs the same tests: building nextest would take longer than it saves.
