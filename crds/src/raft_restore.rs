@@ -49,8 +49,8 @@ use crate::backup_storage::{BackupCluster, BackupRunStatus, BackupStorage, defau
         .message("spec.test deletes the keyspace afterwards, so spec.keyspace must begin with restore-test-"),
     validation = Rule::new("!has(self.replace) || self.replace.confirmKeyspace == self.keyspace")
         .message("spec.replace discards the keys of spec.keyspace; to consent, write its name into spec.replace.confirmKeyspace"),
-    validation = Rule::new("!has(self.replace) || (self.keyspace != 'default' && !has(self.prefix) && (!has(self.test) || !self.test))")
-        .message("spec.replace is for a whole keyspace other than default, and takes neither spec.prefix nor spec.test"),
+    validation = Rule::new("!has(self.replace) || (!has(self.prefix) && (!has(self.test) || !self.test))")
+        .message("spec.replace is for a whole keyspace, and takes neither spec.prefix nor spec.test"),
     validation = Rule::new("!has(self.replace) || (self.replace.saveAs != self.keyspace && (!has(self.savedKeyspace) || self.replace.saveAs != self.savedKeyspace))")
         .message("spec.replace.saveAs must be a name that no keyspace has, such as blue-before-rollback")
 )]

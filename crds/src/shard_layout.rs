@@ -78,7 +78,7 @@ pub const PORT_NEEDS_KEYSPACE: &str =
         .message("spec.tls.clientCA is for the clients of spec.port; give the keyspace a port"),
     validation = Rule::new("!has(self.service) || (has(self.keyspace) && self.keyspace != 'default')")
         .message("spec.service: the keyspace default has the Service of its RaftCluster; name another keyspace"),
-    validation = Rule::new("has(self.service) || !(has(self.deliverTo) || has(self.auth))")
+    validation = Rule::new("has(self.service) || !(has(self.deliverTo) || (has(self.auth) && has(self.keyspace) && self.keyspace != 'default'))")
         .message("spec.deliverTo and spec.auth need a Service; add `service: {}`"),
     validation = Rule::new("!has(self.tls) || !has(self.tls.revokedAt) || has(self.service) || (has(self.port) && has(self.keyspace) && self.keyspace != 'default')")
         .message("spec.tls.revokedAt: only a keyspace other than default, with a port or a Service, has certificates of its own"),
@@ -148,7 +148,7 @@ pub struct ShardLayoutSpec {
     /// they are refused, unless the keyspace is older than 0.2 and had no CA of its own; see status.admitsClusterClients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admit_cluster_clients: Option<bool>,
-    /// Enables authentication, with exactly these users and roles. It needs TLS. If it is removed, these users are
+    /// Enables authentication, with exactly these users and roles. It needs TLS, and but for `default` a Service. If it is removed, these users are
     /// deleted, and authentication stays on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<crate::KeyspaceAuth>,

@@ -19,6 +19,7 @@ use crate::admin;
 use crate::client::endpoints::Endpoints;
 use crate::client::port::ClientPort;
 use crate::client::readiness::ReadinessProbe;
+use crate::client::servers::{DefaultEndpoint, ServerFactory};
 use crate::client::{balancer, withdrawal};
 use crate::clock::Clock;
 use crate::config::Config;
@@ -56,7 +57,6 @@ use crate::transport::peer_threads::PeerThreads;
 use crate::transport::rpc::measure_round_trips;
 use crate::transport::{Transport, listener, peer_search};
 use althing_admin::volume::{EXIT_OTHER_RELEASE, EXIT_VOLUME_UNUSABLE};
-use althing_api::keyspace::Keyspace;
 use althing_api::{Clients, ServerSettings};
 use althing_raft::ids::{GroupId, MemberId, Term};
 use althing_raft::message::Message;
@@ -67,7 +67,6 @@ use althing_routing::replicas::lifecycle::{LifecycleError, ReplicaRegister, forg
 use althing_routing::replicas::member_info::MemberInfo;
 use althing_routing::scheduler::auto_compaction::AutoCompactor;
 use althing_shard::AllocationId;
-use althing_shard::map::KeyspaceId;
 use althing_shard::peer_addresses::Address;
 use althing_shard::scheduler::Limits;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -390,32 +389,30 @@ impl Node {
         member.certificates_log_in = !options.ignores_certificate_users;
         member.takeover.set_pending(options.awaits_takeover);
         let member = Arc::new(member);
-        let keyspace = RoutedKeyspace::by_id(Arc::clone(&member), Arc::clone(&layer));
-        let default = keyspace(KeyspaceId::DEFAULT.0);
         let client_uses = Clients::default();
-        let names = Arc::new(MetaKeyspaceNames::new(&setup, Arc::clone(&layer.shard_maps), &replicas));
-        let (clients, endpoint_config) = ClientPort::start(
-            ports.clients,
-            (
-                Arc::clone(&default) as Arc<dyn Keyspace>,
-                Arc::<MetaKeyspaceNames>::clone(&names),
-            ),
-            ServerSettings {
+        let servers = ServerFactory {
+            keyspace: Box::new(RoutedKeyspace::source(Arc::clone(&member), Arc::clone(&layer))),
+            settings: ServerSettings {
                 limits: setup.config.limits,
                 logins: logins.clone(),
                 clients: client_uses.clone(),
                 origins: setup.config.cors.clone(),
             },
-            (
-                Arc::new(RequestObserver::new(Arc::clone(&setup.metrics), setup.tracer.clone())),
-                Arc::clone(&setup.metrics),
-            ),
+            observer: Arc::new(RequestObserver::new(Arc::clone(&setup.metrics), setup.tracer.clone())),
+            metrics: Arc::clone(&setup.metrics),
+        };
+        let default_id = layer.shard_maps.current().state.default_keyspace();
+        let default_endpoint = DefaultEndpoint::new(&servers, default_id).await;
+        let default = default_endpoint.keyspace();
+        let names = Arc::new(MetaKeyspaceNames::new(&setup, Arc::clone(&layer.shard_maps), &replicas));
+        let (clients, endpoint_config) = ClientPort::start(
+            ports.clients,
+            (&default_endpoint, Arc::<MetaKeyspaceNames>::clone(&names)),
             client_slots,
             &replicas,
             &net,
-        )
-        .await;
-        let endpoints = Endpoints::new(endpoint_config, move |id| keyspace(id) as Arc<dyn Keyspace>);
+        );
+        let endpoints = Endpoints::new(endpoint_config, servers, default_endpoint);
         let shard_maps = Arc::clone(&layer.shard_maps);
         let admin = admin::Context {
             member: Arc::clone(&member),
@@ -480,13 +477,12 @@ impl Node {
             tasks.spawn(admin::serve(port, admin, admins_each));
         }
         for port in ports.metrics {
-            let keyspace = Arc::clone(&default) as Arc<dyn Keyspace>;
-            tasks.spawn(admin::serve_probes(port, keyspace, admins_each));
+            tasks.spawn(admin::serve_probes(port, default.clone(), admins_each));
         }
         if let Some(password) = root_password {
-            tasks.spawn(Arc::clone(&member.takeover).then(password.keep(Arc::clone(&member), Arc::clone(&default))));
+            tasks.spawn(Arc::clone(&member.takeover).then(password.keep(Arc::clone(&member), default)));
         }
-        tasks.spawn(probe.run(Arc::clone(&shard_maps), default, clients.health.clone()));
+        tasks.spawn(probe.run(Arc::clone(&shard_maps), Arc::clone(&member), clients.health.clone()));
         tasks.spawn(endpoints.run(Arc::clone(&shard_maps), Arc::clone(&member.health), setup.node.me));
         tasks.spawn(Arc::clone(&disk).watch());
         tasks.spawn(stall_watch::watch(Arc::clone(&replicas.handle), disk));

@@ -2,6 +2,7 @@
 
 use crate::support::{Node, eventually};
 use althing_admin::KeyspaceRequest;
+use althing_admin::staging::{FreezeRequest, LoadPhase, StageRequest};
 use althing_api::pb::etcdserverpb::auth_client::AuthClient;
 use althing_api::pb::etcdserverpb::lease_client::LeaseClient;
 use althing_api::pb::etcdserverpb::{
@@ -13,13 +14,14 @@ use althing_backup::source::etcd::EtcdSource;
 use althing_backup::storage::Storage;
 use althing_backup::target::admin::AdminTarget;
 use althing_backup::target::members::Members;
+use althing_backup::target::stage::Stage;
 use althing_backup::tls::Tls;
 use althing_backup::work::backup::Backups;
 use althing_backup::work::compare::compare;
 use althing_backup::work::import::Import;
 use althing_backup::work::restore::{REVISION_JUMP, Restore};
 use althing_backup::work::{Clients, Progress};
-use althing_backup::{BackupError, Source};
+use althing_backup::{BackupError, Revision, Source};
 
 const LEASE: i64 = 77;
 
@@ -29,14 +31,20 @@ fn source(node: &Node) -> EtcdSource {
     EtcdSource::new(node.channel(), node.client_address())
 }
 
-fn target(node: &Node) -> AdminTarget {
-    AdminTarget {
+async fn stage(node: &Node, needs_login: bool) -> Stage {
+    let stage = Stage::new(AdminTarget {
         members: Members::new(vec![node.admin_url()], &Tls::default()).unwrap(),
         keyspace: "default".to_owned(),
-        request: KeyspaceRequest::default(),
-        goes_on: false,
-        needs_login: false,
-    }
+    });
+    let request = StageRequest {
+        keyspace: "default".to_owned(),
+        key: "k".to_owned(),
+        replaces: Some(1),
+        needs_login,
+        ..StageRequest::default()
+    };
+    stage.open(&request).await.unwrap();
+    stage
 }
 
 async fn start(name: &str) -> Node {
@@ -45,15 +53,9 @@ async fn start(name: &str) -> Node {
     node
 }
 
-/// Waits until the member has heard that the load has ended. It is ready during the load too.
-async fn serves(node: &Node) {
-    node.ready().await;
-    eventually("the member hears that the keyspace serves", || async {
-        let all = node.admin().keyspaces().await.map_err(|error| error.to_string())?;
-        let is_open = all.keyspaces.iter().all(|keyspace| !keyspace.loading);
-        is_open.then_some(()).ok_or_else(|| format!("{:?}", all.keyspaces))
-    })
-    .await;
+async fn swap(stage: &Stage) -> Result<Option<Revision>, BackupError> {
+    stage.freeze(FreezeRequest::default()).await?;
+    stage.swap(Revision(0)).await
 }
 
 /// A member with a key that has a lease, one that was changed, and one that was deleted.
@@ -108,16 +110,16 @@ async fn source_as_root(node: &Node, password: &str) -> Result<EtcdSource, Backu
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_brings_revisions_versions_and_leases_and_revisions_go_on() {
     let (old, new) = (written().await, start("new-0").await);
-    let (source, target) = (source(&old), target(&new));
+    let (source, target) = (source(&old), stage(&new, false).await);
     let mut import = Import::begin(&source, &target, None, &quietly, &|_| {}).await.unwrap();
     import.keys().await.unwrap();
     // While it follows.
     let late = old.put("late", "1").await.unwrap();
-    assert!(import.catch_up().await.unwrap());
+    assert!(import.is_quiet_for(std::time::Duration::ZERO).await.unwrap());
     let revision = import.finish().await.unwrap().revision;
     assert_eq!(revision.0, late);
 
-    serves(&new).await;
+    swap(&target).await.unwrap();
     let found = compare(&source, &self::source(&new), revision, &quietly).await.unwrap();
     assert_eq!((found.same, found.different), (3, 0), "{:?}", found.examples);
     assert_eq!(new.put("next", "1").await.unwrap(), late + 1);
@@ -154,11 +156,12 @@ async fn a_restored_keyspace_has_its_keys_and_later_revisions_than_ever_before()
         report: &quietly,
         note: &|_| {},
     };
+    let target = stage(&new, false).await;
     let (restored, _) = restore
-        .run(Point::Latest, None, &target(&new), Default::default())
+        .run(Point::Latest, None, &target, Default::default())
         .await
         .unwrap();
-    serves(&new).await;
+    swap(&target).await.unwrap();
     assert!(restored.revision.0 > last + REVISION_JUMP);
     assert_eq!(new.get("changed").await.unwrap().as_deref(), Some("4"));
     assert_eq!(new.get("deleted").await.unwrap(), None);
@@ -191,13 +194,14 @@ async fn a_restored_keyspace_lets_no_client_in_without_the_password_that_it_had(
         report: &quietly,
         note: &|_| {},
     };
+    let target = stage(&new, false).await;
     let (restored, _) = restore
-        .run(Point::Latest, None, &target(&new), Default::default())
+        .run(Point::Latest, None, &target, Default::default())
         .await
         .unwrap();
     assert_eq!(restored.clients, Clients::Users);
 
-    serves(&new).await;
+    swap(&target).await.unwrap();
     let refused = new.put("changed", "4").await.unwrap_err();
     assert_eq!(refused.message(), "etcdserver: user name is empty");
     assert!(source_as_root(&new, "another").await.is_err());
@@ -207,19 +211,18 @@ async fn a_restored_keyspace_lets_no_client_in_without_the_password_that_it_had(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_does_not_open_a_keyspace_in_place_to_everybody_if_its_keys_needed_a_login() {
+async fn a_member_does_not_open_a_keyspace_to_everybody_if_its_keys_needed_a_login() {
     let (old, new) = (written().await, start("new-0").await);
-    let target = AdminTarget {
-        needs_login: true,
-        ..target(&new)
-    };
+    let target = stage(&new, true).await;
     let source = source(&old);
     let mut import = Import::begin(&source, &target, None, &quietly, &|_| {}).await.unwrap();
     import.keys().await.unwrap();
-    assert!(import.catch_up().await.unwrap());
-    let refusal = import.finish().await.unwrap_err().to_string();
+    assert!(import.is_quiet_for(std::time::Duration::ZERO).await.unwrap());
+    import.finish().await.unwrap();
+    let refusal = swap(&target).await.unwrap_err().to_string();
     assert!(refusal.contains("needs neither a login"), "{refusal}");
-    assert!(target.status().await.unwrap().unwrap().loading);
+    assert_eq!(target.cancel().await.unwrap(), LoadPhase::Cancelled);
+    assert_eq!(new.get("changed").await.unwrap_or_default(), None);
 }
 
 #[tokio::test(flavor = "multi_thread")]

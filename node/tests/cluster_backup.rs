@@ -1,5 +1,6 @@
 //! What a member offers to backups and restores of a whole cluster.
 
+use crate::staged_loads::Load;
 use crate::support::{CLUSTER, Node, eventually};
 use althing_admin::load::BOOTSTRAP_LOADING_PATH;
 use reqwest::StatusCode;
@@ -32,8 +33,13 @@ async fn a_cluster_that_starts_from_a_backup_refuses_clients_until_it_is_loaded(
     let loaded = json!({"revision": 100, "compacted": 100});
     assert_eq!(
         post(&node, "/v1/keyspaces/default/loaded", loaded).await,
-        StatusCode::OK
+        StatusCode::CONFLICT
     );
+    let nodes = std::slice::from_ref(&node);
+    Load::stage_into(nodes, "default", None)
+        .await
+        .serve(nodes, 100, 100)
+        .await;
     eventually("it serves", || async {
         node.get("k").await.map_err(|error| error.to_string())
     })

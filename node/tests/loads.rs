@@ -1,9 +1,8 @@
 //! Keyspaces whose keys come from elsewhere, through the admin API of a real process.
 
+use crate::staged_loads::{Load, call, send};
 use crate::support::requests::{changes_of, next, open};
 use crate::support::{Node, eventually, reason};
-use althing_admin::client::AdminError;
-use althing_admin::load::{LoadAnswer, LoadedRequest};
 use althing_admin::{KeyspaceRequest, Partitioning, ProblemReason};
 use althing_api::pb::etcdserverpb::auth_client::AuthClient;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
@@ -12,8 +11,9 @@ use althing_api::pb::etcdserverpb::{
     AuthUserAddRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
     PutRequest, RangeRequest, WatchResponse,
 };
-use althing_store::load::{Change, LeaseRow, LoadBatch};
-use althing_store::ops::{KeyValue, LeaseId, Revision};
+use althing_store::load::{Change, LoadBatch};
+use althing_store::ops::{KeyValue, Revision};
+use serde_json::json;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
@@ -68,21 +68,6 @@ pub(crate) async fn keys(channel: &Channel) -> Result<Vec<String>, Status> {
     Ok(shown.collect())
 }
 
-/// Closes the default keyspace for a load. The member's shard map follows a moment later.
-async fn close(node: &Node, loading: &KeyspaceRequest) {
-    eventually("the keyspace is closed", || async {
-        let closed = node.admin().put_keyspace("default", loading).await;
-        closed.map_err(|error| error.to_string())
-    })
-    .await;
-    eventually("the member hears that the keyspace is closed", || async {
-        let all = node.admin().keyspaces().await.map_err(|error| error.to_string())?;
-        let is_closed = all.keyspaces.iter().any(|keyspace| keyspace.loading);
-        is_closed.then_some(()).ok_or_else(|| format!("{:?}", all.keyspaces))
-    })
-    .await;
-}
-
 /// Watches all keys from a revision on.
 async fn watch(node: &Node, start_revision: i64) -> Streaming<WatchResponse> {
     let all = changes_of("\0", "\0", start_revision);
@@ -91,7 +76,8 @@ async fn watch(node: &Node, start_revision: i64) -> Streaming<WatchResponse> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copied_keyspace_keeps_revisions_and_leases_and_serves_once_it_is_complete() {
-    let node = Node::start("l-0");
+    let nodes = &[Node::start("l-0")];
+    let node = &nodes[0];
     node.bootstrap().await;
     let admin = node.admin();
     let made = admin.put_keyspace("copy", &wish(true)).await.unwrap();
@@ -103,21 +89,22 @@ async fn a_copied_keyspace_keeps_revisions_and_leases_and_serves_once_it_is_comp
         row("z", [2, 90, 7], LEASE),
         row("b", [40, 95, 2], 0),
     ];
-    let leases = vec![LeaseRow {
-        lease: LeaseId(LEASE),
-        ttl: TTL,
-    }];
-    let batch = LoadBatch { leases, changes }.encode();
+    let load = Load::stage_into(nodes, "copy", None).await;
     for _ in 0..2 {
-        let loaded = eventually("the batch is loaded", || async {
-            let loaded = node.admin().load_rows("copy", batch.clone()).await;
-            loaded.map_err(|error| error.to_string())
-        })
-        .await;
-        assert_eq!(loaded, LoadAnswer { keys: 4, leases: 1 });
+        load.fill(nodes, changes.clone(), &[LEASE]).await;
     }
+    let batch = LoadBatch {
+        leases: Vec::new(),
+        changes,
+    }
+    .encode();
+    assert_eq!(
+        send(nodes, "POST keyspaces/copy/rows", batch).await.0,
+        409,
+        "no load is in place"
+    );
 
-    let copy = channel(&node).await;
+    let copy = channel(node).await;
     let refused = keys(&copy).await.unwrap_err();
     assert!(refused.message().contains("being loaded"), "{refused}");
     // Otherwise a client could make itself the user root of what is loaded.
@@ -129,11 +116,10 @@ async fn a_copied_keyspace_keeps_revisions_and_leases_and_serves_once_it_is_comp
     let refused = AuthClient::new(copy.clone()).user_add(stranger).await.unwrap_err();
     assert!(refused.message().contains("being loaded"), "{refused}");
     // The users of a keyspace may take more bytes than a batch of keys.
-    match admin.load_users("copy", vec![0_u8; 10 << 20]).await.unwrap_err() {
-        AdminError::Refused { problem, .. } => assert!(problem.message.contains("damaged"), "{}", problem.message),
-        error @ (AdminError::Silent { .. } | AdminError::Status { .. }) => panic!("{error}"),
-    }
-    let mut early = watch(&node, 0).await;
+    let line = format!("POST keyspaces/{}/users", load.0["name"].as_str().unwrap());
+    let (_, problem) = send(nodes, &line, vec![0_u8; 10 << 20].into()).await;
+    assert!(String::from_utf8_lossy(&problem).contains("damaged"), "{problem:?}");
+    let mut early = watch(node, 0).await;
     let ended = loop {
         let response = next(&mut early).await;
         if response.canceled {
@@ -143,31 +129,9 @@ async fn a_copied_keyspace_keeps_revisions_and_leases_and_serves_once_it_is_comp
     assert!(ended.cancel_reason.contains("being loaded"), "{ended:?}");
     node.ready().await;
 
-    let older = LoadedRequest {
-        revision: 94,
-        compacted: 90,
-        needs_login: false,
-    };
-    let end = LoadedRequest {
-        revision: 1_000,
-        compacted: 90,
-        needs_login: false,
-    };
-    // The split may still be under way.
-    eventually("an end before the last revision is refused", || async {
-        match node.admin().end_load("copy", &older).await {
-            Err(AdminError::Refused { problem, .. }) if problem.reason == ProblemReason::Invalid => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
-    })
-    .await;
+    call(nodes, &load.line("end"), json!({"revision": 94, "compacted": 90}), 400).await;
     for _ in 0..2 {
-        let ended = eventually("the load ends", || async {
-            let ended = node.admin().end_load("copy", &end).await;
-            ended.map_err(|error| error.to_string())
-        })
-        .await;
-        assert!(!ended.loading);
+        load.serve(nodes, 1_000, 90).await;
     }
 
     let expected = ["a@3/90/5", "b@40/95/2", "z@2/90/7"];
@@ -177,7 +141,7 @@ async fn a_copied_keyspace_keeps_revisions_and_leases_and_serves_once_it_is_comp
     .await;
     assert_eq!(found, expected);
     // A client that knows revision 90 of the source goes on from there.
-    let mut changes = watch(&node, 91).await;
+    let mut changes = watch(node, 91).await;
     let first = loop {
         let response = next(&mut changes).await;
         if let Some(event) = response.events.first() {
@@ -190,7 +154,7 @@ async fn a_copied_keyspace_keeps_revisions_and_leases_and_serves_once_it_is_comp
         ..PutRequest::default()
     };
     let put = KvClient::new(copy.clone()).put(put).await.unwrap().into_inner();
-    assert!(put.header.unwrap().revision > end.revision);
+    assert!(put.header.unwrap().revision > 1_000);
 
     // The lease has its keys on both shards, and takes them with it.
     let mut leases = LeaseClient::new(copy.clone());
@@ -203,10 +167,6 @@ async fn a_copied_keyspace_keeps_revisions_and_leases_and_serves_once_it_is_comp
 
     // It is not loaded a second time.
     assert_eq!(
-        reason(admin.load_rows("copy", batch.clone()).await),
-        ProblemReason::Conflict
-    );
-    assert_eq!(
         reason(admin.put_keyspace("copy", &wish(true)).await),
         ProblemReason::Conflict
     );
@@ -214,44 +174,48 @@ async fn a_copied_keyspace_keeps_revisions_and_leases_and_serves_once_it_is_comp
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_default_keyspace_is_loaded_only_while_it_has_no_keys() {
-    let node = Node::start("l-0");
-    node.bootstrap().await;
-    let loading = KeyspaceRequest {
-        shards: 1,
-        loading: true,
-        ..KeyspaceRequest::default()
-    };
-    close(&node, &loading).await;
-    let refused = node.put("k", "1").await.unwrap_err();
-    assert!(refused.message().contains("being loaded"), "{refused}");
-    // The member serves other keyspaces, and a restart would not help.
-    node.ready().await;
-    let end = LoadedRequest {
-        revision: 50,
-        compacted: 50,
-        needs_login: false,
-    };
-    let batch = LoadBatch {
-        leases: Vec::new(),
-        changes: vec![row("k", [7, 9, 2], 0)],
-    };
-    node.admin().load_rows("default", batch.encode()).await.unwrap();
-    node.admin().end_load("default", &end).await.unwrap();
-    let found = eventually("the member hears that the keyspace serves", || async {
-        node.get("k").await.map_err(|refused| refused.to_string())
+async fn default_is_replaced_under_open_connections_and_stays_so_after_a_restart() {
+    let mut nodes = crate::support::cluster_of(3).await;
+    let open = nodes[1].channel();
+    assert!(keys(&open).await.unwrap().is_empty());
+    let load = Load::stage_into(&nodes, "default", None).await;
+    load.fill(&nodes, vec![row("k", [7, 9, 2], 0)], &[]).await;
+    assert!(keys(&open).await.unwrap().is_empty(), "it serves meanwhile");
+    load.serve(&nodes, 50, 50).await;
+    let read = || async { keys(&open).await.map_err(|refused| refused.to_string()) };
+    assert_eq!(eventually("the connection leads to the load", read).await, ["k@7/9/2"]);
+    assert_eq!(nodes[1].put("k", "1").await.unwrap(), 51);
+
+    let refused = call(
+        &nodes,
+        "POST loads",
+        json!({"keyspace": "default", "replaces": 1, "key": "late"}),
+        409,
+    )
+    .await;
+    assert!(refused["message"].as_str().unwrap().contains("replaced"), "{refused}");
+    call(&nodes, "DELETE keyspaces/default", json!({}), 400).await;
+    eventually("the first shard is gone", || async {
+        let shards = nodes[0].status().await.shards;
+        shards
+            .iter()
+            .all(|shard| shard.id != 1)
+            .then_some(())
+            .ok_or(format!("{shards:?}"))
     })
     .await;
-    assert_eq!(found.as_deref(), Some("k of 9"));
-    assert_eq!(node.put("k", "1").await.unwrap(), 51);
-    let again = node.admin().put_keyspace("default", &loading).await;
-    assert_eq!(reason(again), ProblemReason::Conflict);
-    assert_eq!(node.put("k", "2").await.unwrap(), 52);
+    nodes.iter_mut().for_each(Node::kill);
+    nodes.iter_mut().for_each(Node::run);
+    for node in &nodes {
+        node.ready().await;
+        assert_eq!(node.get("k").await.unwrap().as_deref(), Some("1"));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_keyspace_can_be_loaded_after_clients_have_asked_for_their_leases() {
-    let node = Node::start("l-0");
+    let nodes = &[Node::start("l-0")];
+    let node = &nodes[0];
     node.bootstrap().await;
     let mut leases = LeaseClient::new(node.channel());
     let all = leases.lease_leases(LeaseLeasesRequest {}).await.unwrap().into_inner();
@@ -263,26 +227,9 @@ async fn a_keyspace_can_be_loaded_after_clients_have_asked_for_their_leases() {
     let mut answers = leases.lease_keep_alive(renewal).await.unwrap().into_inner();
     assert_eq!(answers.message().await.unwrap().unwrap().ttl, 0);
 
-    let loading = KeyspaceRequest {
-        shards: 1,
-        loading: true,
-        ..KeyspaceRequest::default()
-    };
-    close(&node, &loading).await;
-    let batch = LoadBatch {
-        leases: vec![LeaseRow {
-            lease: LeaseId(LEASE),
-            ttl: TTL,
-        }],
-        changes: vec![row("k", [7, 9, 2], LEASE)],
-    };
-    let end = LoadedRequest {
-        revision: 50,
-        compacted: 50,
-        needs_login: false,
-    };
-    node.admin().load_rows("default", batch.encode()).await.unwrap();
-    node.admin().end_load("default", &end).await.unwrap();
+    let load = Load::stage_into(nodes, "default", None).await;
+    load.fill(nodes, vec![row("k", [7, 9, 2], LEASE)], &[LEASE]).await;
+    load.serve(nodes, 50, 50).await;
     eventually("the member hears that the keyspace serves", || async {
         node.get("k").await.map_err(|refused| refused.to_string())
     })

@@ -24,7 +24,7 @@ use tonic::transport::Channel;
 const PORT: u16 = 4001;
 
 /// Asks the members in turn until one decides.
-async fn send(nodes: &[Node], line: &str, body: Bytes) -> (u16, Bytes) {
+pub(crate) async fn send(nodes: &[Node], line: &str, body: Bytes) -> (u16, Bytes) {
     let (method, path) = line.split_once(' ').unwrap();
     let (http, turn) = (althing_admin::http::direct().build().unwrap(), Cell::new(0));
     eventually(line, || async {
@@ -56,13 +56,31 @@ pub(crate) struct Load(pub(crate) Value);
 impl Load {
     /// Into `blue`, with an order of this id if there is one.
     async fn stage(nodes: &[Node], order: Option<&str>) -> Self {
-        let order = order.map(|id| json!({"keyspace": "blue", "id": id, "holder": "test", "state": "Open"}));
+        Self::stage_into(nodes, "blue", order).await
+    }
+
+    pub(crate) async fn stage_into(nodes: &[Node], keyspace: &str, order: Option<&str>) -> Self {
+        let order = order.map(|id| json!({"keyspace": keyspace, "id": id, "holder": "test", "state": "Open"}));
         if let Some(order) = &order {
             call(nodes, "PUT orders", order.clone(), 200).await;
         }
-        let replaces = &call(nodes, "GET tenants", json!({}), 200).await["tenants"][0]["keyspaceId"];
-        let request = json!({"keyspace": "blue", "replaces": replaces, "key": "k", "order": order});
+        let list = call(nodes, "GET tenants", json!({}), 200).await;
+        let tenant = list["tenants"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|tenant| tenant["name"] == keyspace);
+        let replaces = tenant.map(|tenant| &tenant["keyspaceId"]);
+        let request = json!({"keyspace": keyspace, "replaces": replaces, "key": "k", "order": order});
         Self(call(nodes, "POST loads", request, 200).await)
+    }
+
+    /// Ends its keys, and swaps it in.
+    pub(crate) async fn serve(&self, nodes: &[Node], revision: i64, compacted: i64) {
+        self.step(nodes, "end", json!({"revision": revision, "compacted": compacted}))
+            .await;
+        self.step(nodes, "freeze", json!({"keepUsers": true})).await;
+        assert_eq!(self.step(nodes, "swap", json!({"savedRevision": 0})).await, "Swapped");
     }
 
     /// With the one key `loaded`, at revision 3.
@@ -73,7 +91,7 @@ impl Load {
         load
     }
 
-    async fn fill(&self, nodes: &[Node], changes: Vec<Change>, leases: &[i64]) {
+    pub(crate) async fn fill(&self, nodes: &[Node], changes: Vec<Change>, leases: &[i64]) {
         let leases = leases
             .iter()
             .map(|id| LeaseRow {
@@ -85,7 +103,7 @@ impl Load {
         assert_eq!(send(nodes, &line, LoadBatch { leases, changes }.encode()).await.0, 200);
     }
 
-    fn line(&self, step: &str) -> String {
+    pub(crate) fn line(&self, step: &str) -> String {
         format!("POST loads/{}/{step}", self.0["id"])
     }
 

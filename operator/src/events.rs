@@ -38,7 +38,7 @@ pub(crate) async fn refused(context: &Context, cluster: &RaftCluster, refusal: &
         &cluster.object_ref(&()),
         related,
         EventType::Warning,
-        refusal.reason(),
+        refusal.reason().word(),
         &refusal.step,
         refusal.error.to_string(),
     )

@@ -475,7 +475,7 @@ mod tests {
         let ready = [ConditionState {
             kind: ConditionKind::Ready,
             status: ConditionStatus::True,
-            reason: "AsDeclared".into(),
+            reason: althing_plan::Reason::AsDeclared,
             message: String::new(),
         }];
         let spec = raw(json!({"members": 3, "version": "0.1.0", "storage": {"size": "1Gi"}})).spec;
@@ -510,7 +510,7 @@ mod tests {
         let degraded = ConditionState {
             kind: ConditionKind::Degraded,
             status: ConditionStatus::True,
-            reason: "StepFailed".into(),
+            reason: althing_plan::Reason::StepFailed,
             message: String::new(),
         };
         let spec = raw(json!({"members": 3, "version": "0.1.0", "storage": {"size": "1Gi"}, "paused": true})).spec;

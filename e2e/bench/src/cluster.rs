@@ -2,22 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use althing_admin::ShardList;
-use althing_harness::background::{Background, bound};
+use althing_harness::background::bound;
 use althing_harness::binaries::Binaries;
 use althing_harness::command::{run, wait_until};
 use althing_harness::error::{Error, Result};
-use althing_harness::http::call;
 use althing_harness::ports::member_addresses;
-use althing_harness::process::ProcessId;
-use althing_launcher::{Addresses, MemberSpec};
-use rustix::process::Signal;
-use serde::de::DeserializeOwned;
+use althing_launcher::{Addresses, ClusterAdmin, Member, MemberSpec};
 use serde_json::{Value, json};
 
 use super::disk::SlowDisk;
@@ -31,8 +27,6 @@ use super::usage::{self, Usage};
 pub(super) const MEMBERS: usize = 3;
 /// Time limit until a member serves. It opens an empty volume and fills its first log segment in a second or two.
 pub(super) const READY_LIMIT: Duration = Duration::from_secs(60);
-/// Time limit for a member to hand over its leaderships and drain its connections.
-const STOP_LIMIT: Duration = Duration::from_secs(120);
 /// Bytes that etcd's database may have: more than any run writes. By default etcd refuses writes beyond 2 GiB.
 const ETCD_QUOTA_BYTES: u64 = 64 << 30;
 /// The scheduler plans once a second. If nothing moves for this long, it has nothing left to do.
@@ -88,40 +82,11 @@ impl Programs {
     }
 }
 
-/// How a member's program is started.
-struct Launch {
-    wrapper: Vec<String>,
-    program: PathBuf,
-    arguments: Vec<String>,
-    disk: Option<SlowDisk>,
-    log: PathBuf,
-}
-
-impl Launch {
-    fn start(&self) -> Result<Background> {
-        let mut command = bound();
-        command.args(&self.wrapper).arg(&self.program).args(&self.arguments);
-        if let Some(disk) = &self.disk {
-            disk.apply(&mut command);
-        }
-        Background::start(&mut command, &self.log)
-    }
-}
-
-struct Member {
-    client: SocketAddr,
-    peer: SocketAddr,
-    /// Used by our members only.
-    admin: SocketAddr,
-    process: Background,
-    launch: Launch,
-    /// The folder of its data.
-    data: PathBuf,
-}
-
 /// Running members. They are killed on drop, and when this process's main thread ends.
 pub(super) struct Cluster {
-    members: Vec<Member>,
+    members: althing_launcher::Cluster,
+    /// The folder of each one's data.
+    data: Vec<PathBuf>,
     /// `None`: plain text.
     tls: Option<Tls>,
 }
@@ -138,10 +103,11 @@ impl Cluster {
         fs::create_dir_all(&folder).map_err(Error::io("create", &folder))?;
         let addresses: Vec<Addresses> = (0..members).map(host).map(member_addresses).collect::<Result<_>>()?;
         let mut cluster = Self {
-            members: Vec::new(),
+            members: Default::default(),
+            data: Vec::new(),
             tls: programs.tls.clone(),
         };
-        for (at, &Addresses { client, peer, admin }) in addresses.iter().enumerate() {
+        for at in 0..members {
             let name = format!("bench-{at}");
             let (data, log) = (folder.join(&name), folder.join(format!("{name}.log")));
             let member = MemberSpec {
@@ -149,35 +115,31 @@ impl Cluster {
                 data_dir: &data,
                 addresses: addresses[at],
             };
-            let mut launch = match system {
-                System::Etcd => Launch {
-                    wrapper: Vec::new(),
-                    program: programs.etcd.clone(),
-                    arguments: cluster.etcd_args(&member, &addresses, programs.etcd_has_http_port),
-                    disk: None,
-                    log,
-                },
-                System::Althing => Launch {
-                    wrapper: programs.wrapper.clone(),
-                    program: programs.althing.clone(),
-                    arguments: cluster.althing_args(&member),
-                    disk: programs.disk.clone(),
-                    log,
-                },
-            };
-            launch.arguments.extend_from_slice(&programs.flags);
-            cluster.members.push(Member {
-                client,
-                peer,
-                admin,
-                process: launch.start()?,
-                launch,
-                data,
-            });
+            let mut command = bound();
+            match system {
+                System::Etcd => {
+                    let arguments = cluster.etcd_args(&member, &addresses, programs.etcd_has_http_port);
+                    command.arg(&programs.etcd).args(arguments);
+                }
+                System::Althing => {
+                    command
+                        .args(&programs.wrapper)
+                        .arg(&programs.althing)
+                        .args(cluster.althing_args(&member));
+                    if let Some(disk) = &programs.disk {
+                        disk.apply(&mut command);
+                    }
+                }
+            }
+            command.args(&programs.flags);
+            let started = Member::start(addresses[at], command, &log);
+            cluster
+                .members
+                .put(at, started.map_err(Error::io("start the program of", &log))?);
+            cluster.data.push(data);
         }
-        match system {
-            System::Etcd => {}
-            System::Althing => cluster.form()?,
+        if system == System::Althing {
+            cluster.check(cluster.admin().form(CLUSTER))?;
         }
         cluster.wait_until_served(programs, &cluster.endpoints())?;
         Ok(cluster)
@@ -205,82 +167,89 @@ impl Cluster {
         if self.tls.is_some() { "https" } else { "http" }
     }
 
-    /// Calls the admin API of one of our members.
-    fn call(&self, method: &str, admin: SocketAddr, path: &str, body: &str) -> std::result::Result<String, String> {
-        match &self.tls {
-            Some(tls) => tls.call(method, admin, path, body),
-            None => call(method, admin, path, body),
+    /// The admin ports of our members.
+    fn admin(&self) -> ClusterAdmin {
+        match self.tls.clone() {
+            Some(tls) => self
+                .members
+                .admin()
+                .through(move |method, port, path, body| tls.call(method, port, path, body)),
+            None => self.members.admin(),
         }
     }
 
-    /// Asks one member after the other until one accepts: only the leader does, and on a busy machine it may change.
-    pub(super) fn ask_leader(&self, method: &str, path: &str, body: &str) -> std::result::Result<String, String> {
-        let mut refused = "there is no member".to_owned();
-        for member in &self.members {
-            match self.call(method, member.admin, path, body) {
-                Ok(answer) => return Ok(answer),
-                Err(error) => refused = error,
-            }
-        }
-        Err(refused)
+    fn check<T>(&self, outcome: std::result::Result<T, String>) -> Result<T> {
+        outcome.map_err(|why| self.blame(why))
+    }
+
+    /// Has the leader of our members take a request.
+    pub(super) fn put(&self, path: &str, body: &Value) -> Result<()> {
+        self.check(self.admin().call_leader("PUT", path, body).map(drop))
     }
 
     /// The members' addresses for clients.
     pub(super) fn endpoints(&self) -> Vec<String> {
-        self.members.iter().map(|member| member.client.to_string()).collect()
+        self.members
+            .members()
+            .iter()
+            .map(|member| member.addresses.client.to_string())
+            .collect()
     }
 
     /// The members' addresses for clients of the keyspace with this port.
     pub(super) fn endpoints_at(&self, port: u16) -> Vec<String> {
-        let members = self.members.iter();
-        members.map(|member| format!("{}:{port}", member.client.ip())).collect()
+        let members = self.members.members().iter();
+        members
+            .map(|member| format!("{}:{port}", member.addresses.client.ip()))
+            .collect()
     }
 
     /// URLs of our members' admin ports.
     pub(super) fn admin_urls(&self) -> Vec<String> {
         let scheme = self.scheme();
-        let members = self.members.iter();
-        members.map(|member| format!("{scheme}://{}", member.admin)).collect()
+        let members = self.members.members().iter();
+        members
+            .map(|member| format!("{scheme}://{}", member.addresses.admin))
+            .collect()
     }
 
     /// The members' process ids.
     pub(super) fn pids(&self) -> Vec<u32> {
-        self.members.iter().map(|member| member.process.id()).collect()
+        self.members
+            .members()
+            .iter()
+            .map(|member| member.process.id())
+            .collect()
     }
 
     /// Kills a member with SIGKILL.
     pub(super) fn kill(&mut self, member: usize) -> Result<()> {
-        self.members[member].process.kill()
+        self.members[member].process.kill().map_err(|error| self.blame(error))
     }
 
     /// Stops a member with SIGTERM, and waits until it has ended.
     pub(super) fn stop(&mut self, member: usize) -> Result<()> {
-        let process = &mut self.members[member].process;
-        if let Some(running) = ProcessId::of(process.id()) {
-            running.signal(Signal::TERM)?;
-        }
-        let stopped = wait_until("the member has stopped", STOP_LIMIT, || {
-            let ended = process.ended().map_err(|error| error.to_string())?;
-            ended.map(drop).ok_or_else(|| "it runs".to_owned())
-        });
-        stopped.map_err(|error| self.blame(error))
+        self.members[member]
+            .process
+            .terminate()
+            .map(drop)
+            .map_err(|error| self.blame(error))
     }
 
     /// Starts a member again that was killed or stopped.
     pub(super) fn start_again(&mut self, member: usize) -> Result<()> {
-        let member = &mut self.members[member];
-        member.process = member.launch.start()?;
-        Ok(())
+        self.members[member].restart().map_err(|error| self.blame(error))
     }
 
     /// Bytes that each member has on the disk.
     pub(super) fn disk(&self) -> Vec<u64> {
-        self.members.iter().map(|member| usage::disk(&member.data)).collect()
+        self.data.iter().map(|data| usage::disk(data)).collect()
     }
 
     /// What each member has used since its start.
     pub(super) fn usage(&self) -> Result<Vec<Usage>> {
         self.members
+            .members()
             .iter()
             .map(|member| usage::of(member.process.id()))
             .collect()
@@ -291,90 +260,19 @@ impl Cluster {
         Ok(self.usage()?.iter().map(|usage| usage.cpu).sum())
     }
 
-    fn statuses(&self) -> Result<Vec<Value>> {
-        self.members
-            .iter()
-            .map(|member| {
-                wait_until("a member answers", READY_LIMIT, || {
-                    self.call("GET", member.admin, "/v1/status", "")
-                })
-            })
-            .map(|answer| parse(&answer?))
-            .collect::<Result<Vec<Value>>>()
-            .map_err(|error| self.blame(error))
-    }
-
-    /// Forms a cluster of our members: bootstraps the first one, adds the others as learners and promotes them.
-    fn form(&self) -> Result<()> {
-        let statuses = self.statuses()?;
-        let cluster = json!({"clusterId": CLUSTER}).to_string();
-        wait_until("the first member makes a cluster", READY_LIMIT, || {
-            self.call("POST", self.members[0].admin, "/v1/bootstrap", &cluster)
-        })
-        .map_err(|error| self.blame(error))?;
-        let ask = |path: &str, body: &Value| {
-            wait_until(path, READY_LIMIT, || self.ask_leader("POST", path, &body.to_string()))
-                .map_err(|error| self.blame(error))
-        };
-        for (member, status) in self.members.iter().zip(&statuses).skip(1) {
-            let id = status["memberId"].as_str().unwrap_or_default();
-            ask(
-                "/v1/members",
-                &json!({
-                    "id": id, "name": status["name"], "peerAddress": member.peer.to_string(),
-                    "clientUrls": [format!("{}://{}", self.scheme(), member.client)],
-                }),
-            )?;
-            // Refused until the learner has caught up.
-            ask(&format!("/v1/members/{id}/promote"), &json!({}))?;
-        }
-        Ok(())
-    }
-
     /// Splits our default keyspace into `shards` shards, and waits until all operations are done.
     pub(super) fn cut(&self, shards: u32) -> Result<()> {
         if shards == 1 {
             return Ok(());
         }
         let wanted = json!({"shards": shards, "partitioning": {"range": {"splitKeys": split_keys(shards)}}});
-        self.declare("default", &wanted, READY_LIMIT, |_| {})
+        self.declare("default", &wanted, READY_LIMIT)
     }
 
-    /// Declares one of our keyspaces, and waits until it has the shards that `wanted` asks for and no operation is
-    /// left. `progress` receives the present number of shards.
-    pub(super) fn declare(
-        &self,
-        keyspace: &str,
-        wanted: &Value,
-        limit: Duration,
-        progress: impl Fn(u64),
-    ) -> Result<()> {
+    /// Declares one of our keyspaces, and waits until it has its shards and no operation is left.
+    pub(super) fn declare(&self, keyspace: &str, wanted: &Value, limit: Duration) -> Result<()> {
         self.mapped()?;
-        let path = format!("/v1/keyspaces/{keyspace}");
-        let taken = wait_until("the leader takes the layout", READY_LIMIT, || {
-            self.ask_leader("PUT", &path, &wanted.to_string())
-        });
-        taken.map_err(|error| self.blame(error))?;
-        let shards = wanted["shards"].as_u64();
-        let cut = wait_until("the keyspace has its shards", limit, || {
-            let layout = self.layout()?;
-            let mut keyspaces = layout["keyspaces"].as_array().into_iter().flatten();
-            let keyspace = keyspaces
-                .find(|other| other["name"] == keyspace)
-                .unwrap_or(&Value::Null);
-            let current = keyspace["currentShards"].as_u64();
-            progress(current.unwrap_or_default());
-            let idle = layout["operations"].as_array().is_some_and(Vec::is_empty);
-            if current == shards && idle {
-                Ok(())
-            } else {
-                Err(format!(
-                    "{current:?} shards, {}; under way: {}",
-                    keyspace["message"], layout["operations"]
-                ))
-            }
-        });
-        cut.map_err(|error| self.blame(error))
+        self.check(self.admin().put_keyspace(keyspace, wanted, limit))
     }
 
     /// Waits until replicas and leaders have stopped moving.
@@ -401,12 +299,13 @@ impl Cluster {
 
     /// For each of our members, whether it votes in the first shard of a keyspace.
     pub(super) fn holders(&self, keyspace: &str) -> Result<Vec<bool>> {
-        let layout = wait_until("the leader tells the layout", READY_LIMIT, || self.layout())?;
+        let layout = self.check(self.layout())?;
         let mut keyspaces = layout["keyspaces"].as_array().into_iter().flatten();
         let found = keyspaces.find(|other| other["name"] == keyspace);
         let voters = found.and_then(|found| found["shards"][0]["voters"].as_array());
         let holds = |status: &Value| voters.is_some_and(|voters| voters.contains(&status["memberId"]));
-        Ok(self.statuses()?.iter().map(holds).collect())
+        let statuses = (0..self.data.len()).map(|member| self.admin().get(member, "/v1/status"));
+        self.check(statuses.map(|status| Ok(holds(&status?))).collect())
     }
 
     /// Waits until there is a shard map.
@@ -424,8 +323,7 @@ impl Cluster {
 
     /// The layout, as the first member sees it.
     fn layout(&self) -> std::result::Result<Value, String> {
-        let answer = self.call("GET", self.members[0].admin, "/v1/layout", "")?;
-        serde_json::from_str(&answer).map_err(|error| error.to_string())
+        self.admin().get(0, "/v1/layout")
     }
 
     /// Ids of the groups with the default keyspace's keys.
@@ -445,14 +343,17 @@ impl Cluster {
         for shard in self.data_shards()? {
             let path = format!("/v1/shards/{shard}/reads");
             let done = wait_until(&format!("shard {shard} is read by {mode}"), READY_LIMIT, || {
-                let members = self.members.iter();
-                let leader = members
-                    .map(|member| member.admin)
-                    .find_map(|admin| Some((admin, self.shard_at_leader(admin, &shard)?)));
-                let (admin, seen) = leader.ok_or("it has no leader")?;
+                let leader = (0..self.data.len()).find_map(|member| {
+                    let all = self.admin().get(member, "/v1/shards").ok()?;
+                    let mut shards = all["shards"].as_array()?.iter();
+                    let seen = shards.find(|seen| seen["id"].as_u64().is_some_and(|id| shard.parse() == Ok(id)))?;
+                    (seen["role"] == "Leader").then(|| (member, seen.clone()))
+                });
+                let (member, seen) = leader.ok_or("it has no leader")?;
                 let reads = &seen["reads"];
                 if reads["mode"] != mode {
-                    self.call("PUT", admin, &path, &json!({"mode": mode}).to_string())?;
+                    self.admin()
+                        .call(member, "PUT", &path, &json!({"mode": mode}).to_string())?;
                     return Err(format!("its reads are {reads}"));
                 }
                 // A hibernating group holds no lease; its leader takes one when the first request wakes it.
@@ -469,17 +370,13 @@ impl Cluster {
 
     /// The metrics of each of our members.
     pub(super) fn scrape(&self) -> Result<Vec<Scrape>> {
-        let pages = self.members.iter().map(|member| {
-            let page = self.call("GET", member.admin, "/metrics", "");
-            page.map(|text| Scrape::parse(&text))
-        });
-        let all: std::result::Result<Vec<_>, String> = pages.collect();
-        all.map_err(|what| self.blame(Error::refused(what, "run it again")))
+        let pages = (0..self.data.len()).map(|member| self.admin().call(member, "GET", "/metrics", ""));
+        self.check(pages.map(|page| Ok(Scrape::parse(&page?))).collect())
     }
 
     /// The whole log of each member.
     pub(super) fn logs(&self) -> Result<Vec<String>> {
-        let paths = self.members.iter().map(|member| &member.launch.log);
+        let paths = self.members.members().iter().map(|member| member.process.log_path());
         paths
             .map(|path| fs::read_to_string(path).map_err(Error::io("read", path)))
             .collect()
@@ -488,26 +385,15 @@ impl Cluster {
     /// Adds up the highest term of each of our Raft groups.
     pub(super) fn sum_of_terms(&self) -> Result<u64> {
         let mut terms = BTreeMap::new();
-        for member in &self.members {
-            let answer = wait_until("a member lists its shards", READY_LIMIT, || {
-                self.call("GET", member.admin, "/v1/shards", "")
-            })?;
-            let list: ShardList = parse(&answer)?;
+        for member in 0..self.data.len() {
+            let list = self.check(self.admin().get(member, "/v1/shards"))?;
+            let list: ShardList = serde_json::from_value(list).map_err(|error| self.blame(error))?;
             for shard in list.shards {
                 let highest = terms.entry(shard.id).or_insert(0);
                 *highest = shard.term.max(*highest);
             }
         }
         Ok(terms.values().sum())
-    }
-
-    /// The status of a shard from its leader; `None` if this member does not lead it.
-    fn shard_at_leader(&self, admin: SocketAddr, shard: &str) -> Option<Value> {
-        let answer = self.call("GET", admin, "/v1/shards", "").ok()?;
-        let all: Value = serde_json::from_str(&answer).ok()?;
-        let mut shards = all["shards"].as_array()?.iter();
-        let seen = shards.find(|seen| seen["id"].as_u64().is_some_and(|id| shard.parse() == Ok(id)))?;
-        (seen["role"] == "Leader").then(|| seen.clone())
     }
 
     /// Arguments for etcd with its default settings, which include fsync, and more room.
@@ -547,10 +433,9 @@ impl Cluster {
     }
 
     /// Adds the ends of the members' logs to an error.
-    fn blame(&self, error: Error) -> Error {
-        let logs: Vec<String> = self.members.iter().map(|member| member.process.log()).collect();
+    fn blame(&self, error: impl std::fmt::Display) -> Error {
         Error::refused(
-            format!("{error}\n{}", logs.join("\n---\n")),
+            format!("{error}\n{}", self.members.log_ends()),
             "read the members' logs above",
         )
     }
@@ -570,13 +455,6 @@ pub(super) fn with_members<T>(
     drop(cluster);
     fs::remove_dir_all(&folder).map_err(Error::io("remove", &folder))?;
     Ok(outcome)
-}
-
-fn parse<T: DeserializeOwned>(answer: &str) -> Result<T> {
-    serde_json::from_str(answer).map_err(|source| Error::Json {
-        what: "a member's status".to_owned(),
-        source,
-    })
 }
 
 /// Address of a member. All of 127.0.0.0/8 is loopback. Each member has its own address, so that all can serve a

@@ -9,10 +9,10 @@
 //! time. `watchers`, `leases`, `large` and `tenants` compare both systems by a load generator of our own, `load`.
 //! `apiserver` compares them below a kube-apiserver. `operator` measures the operator, and `why` whether `althing why` names
 //! the right cause. `forecast` judges when members say that they are full, and `alerts` causes the fault of each alert.
-//! [`instructions`] counts what the processor does for fixed work. [`history`] keeps the figures of each release.
+//! [`instructions`] counts what the processor does for fixed work.
 //! [`baseline`] compares two builds of the member. [`fleet`] measures tenants of real size.
 //!
-//! [`plan`], [`tool`], [`scrape`], [`report`], [`chart`], [`history`] and `picture` are pure. [`usage`], [`beside`],
+//! [`plan`], [`tool`], [`scrape`], [`report`], [`chart`] and `picture` are pure. [`usage`], [`beside`],
 //! `disk`, `tls`, `cluster` and this module use the machine.
 #![allow(
     clippy::disallowed_methods,
@@ -30,7 +30,6 @@ mod cluster;
 mod disk;
 pub mod fleet;
 pub mod forecast;
-pub mod history;
 pub mod idle;
 pub mod instructions;
 pub mod kubernetes;
@@ -93,7 +92,7 @@ pub struct Options {
     pub tls: bool,
     /// What other clients keep at both systems all the time.
     pub beside: Option<Beside>,
-    /// Path of `bench-streams`, for the kinds that etcd's `benchmark` lacks ([`Kind::is_ours`]).
+    /// Path of `althing-bench`, for the kinds that etcd's `benchmark` lacks ([`Kind::is_ours`]).
     pub own_load: Option<PathBuf>,
 }
 

@@ -124,7 +124,7 @@ impl Kind {
         }
     }
 
-    /// Whether `bench-streams` makes the requests, and not etcd's `benchmark`. It takes the same arguments.
+    /// Whether `althing-bench` makes the requests, and not etcd's `benchmark`. It takes the same arguments.
     pub const fn is_ours(self) -> bool {
         match self {
             Self::Kubernetes => true,

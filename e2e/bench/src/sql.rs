@@ -135,7 +135,7 @@ pub fn scan(options: &Options) -> Result<Report> {
     let starts = (1..options.shards).map(|shard| bulk_key(shard * options.keys / options.shards));
     let starts: Vec<String> = starts.map(|key| String::from_utf8_lossy(&key).into_owned()).collect();
     let layout = json!({"shards": options.shards, "partitioning": {"range": {"splitKeys": starts}}});
-    cluster.declare("default", &layout, READY_LIMIT, |_| ())?;
+    cluster.declare("default", &layout, READY_LIMIT)?;
     let runtime = load::runtime()?;
     let connections = runtime.block_on(Connections::open(&cluster.endpoints()));
     let connections = connections.map_err(failed("connect"))?;

@@ -152,7 +152,7 @@ fn tenants_of_real_size_list_flood_and_resume_their_watches_without_a_lost_write
     bench
         .args("bench tenants --tenants=2 --connections=14 --size-percent=1 --seconds=0.3 --rounds=1".split(' '))
         .args("--phases=connections,storm,list-flood,value-flood,return --return-seconds=0 --without-etcd".split(' '))
-        .args(["--generator", env!("CARGO_BIN_EXE_bench-streams")])
+        .args(["--generator", env!("CARGO_BIN_EXE_althing-bench")])
         .arg("--node")
         .arg(node())
         .arg("--out")
@@ -291,7 +291,7 @@ fn members_under_a_quota_serve_each_workload_and_their_costs_are_counted() {
         rounds: 1,
         seconds: 0.2,
         node: node(),
-        generators: PathBuf::from(env!("CARGO_BIN_EXE_bench-load")).with_file_name(""),
+        generator: PathBuf::from(env!("CARGO_BIN_EXE_althing-bench")),
     });
     let report = serde_json::to_value(report.unwrap()).unwrap();
     for line in 0..4 {

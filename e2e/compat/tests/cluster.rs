@@ -1,11 +1,11 @@
-//! A cluster whose members may each run another build. It speaks plain JSON, because today's types need not fit old members.
+//! A cluster whose members may each run another build.
 
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
 use althing_harness::command::wait_until;
-use althing_launcher::{Addresses, MemberSpec, Process, http, log, reserve_host};
+use althing_launcher::{Addresses, Member, MemberSpec, http, reserve_host};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -20,7 +20,7 @@ pub(crate) const FIRST_MEMBER: &str = "compat-0";
 const SMALL_VOLUME: [&str; 2] = ["--wal-segment-bytes=4194304", "--volume-reserve-bytes=0"];
 
 pub(crate) struct Cluster {
-    members: Vec<(Addresses, Process)>,
+    members: althing_launcher::Cluster,
     directory: TempDir,
     flags: &'static [&'static str],
     environment: &'static [(&'static str, &'static str)],
@@ -48,21 +48,20 @@ impl Cluster {
     /// The same, with this cluster id.
     pub(crate) fn bootstrap_as(build: &Build, flags: &'static [&'static str], id: &str) -> Self {
         let mut cluster = Self {
-            members: Vec::new(),
+            members: Default::default(),
             directory: tempfile::tempdir().unwrap(),
             flags,
             environment: &[],
         };
         cluster.start(0, build);
-        cluster.call_leader("POST", "/v1/bootstrap", &json!({"clusterId": id}));
-        cluster.wait_until_ready(0);
+        cluster.members.admin().form(id).unwrap();
         cluster
     }
 
     /// Runs the current build on the volume of [`FIRST_MEMBER`].
     pub(crate) fn open(directory: TempDir) -> Self {
         let mut cluster = Self {
-            members: Vec::new(),
+            members: Default::default(),
             directory,
             flags: &[],
             environment: &[],
@@ -78,31 +77,22 @@ impl Cluster {
     }
 
     pub(crate) fn add_voter(&mut self, build: &Build) {
-        let member = self.members.len();
+        let member = self.members.members().len();
         self.start(member, build);
         self.join(member);
     }
 
     /// Adds a member that runs, and returns its id.
     pub(crate) fn add_learner(&self, member: usize) -> String {
-        let status = self.get(member, "/v1/status");
-        let id = status["memberId"].as_str().unwrap();
-        let mut learner = json!({"id": id});
-        for field in ["name", "peerAddress", "clientUrls"] {
-            learner[field] = status[field].clone();
-        }
-        self.call_leader("POST", "/v1/members", &learner);
-        id.to_owned()
+        self.members.admin().add_learner(member).unwrap()
     }
 
     /// Adds and promotes a member that runs.
-    pub(crate) fn join(&mut self, member: usize) {
-        let id = self.add_learner(member);
-        self.call_leader("POST", &format!("/v1/members/{id}/promote"), &json!({}));
-        self.wait_until_ready(member);
+    pub(crate) fn join(&self, member: usize) {
+        self.members.admin().join(member).unwrap();
     }
 
-    fn launch(&self, member: usize, addresses: Addresses, build: &Build) -> Process {
+    fn launch(&self, member: usize, addresses: Addresses, build: &Build) -> Member {
         let name = &name(member);
         let data_dir = &self.directory().join(name);
         let mut command = MemberSpec {
@@ -111,33 +101,29 @@ impl Cluster {
             addresses,
         }
         .command(&build.binary(NODE));
-        Process::start(
-            command
-                .args(SMALL_VOLUME)
-                .args(self.flags)
-                .envs(self.environment.iter().copied()),
-            &data_dir.with_extension("log"),
-        )
-        .unwrap()
+        command
+            .args(SMALL_VOLUME)
+            .args(self.flags)
+            .envs(self.environment.iter().copied());
+        Member::start(addresses, command, &data_dir.with_extension("log")).unwrap()
     }
 
     /// Starts a stopped member or the next new one, and waits for its admin API.
     pub(crate) fn start(&mut self, member: usize, build: &Build) {
-        let addresses = if member < self.members.len() {
-            self.members.remove(member).0
-        } else {
-            Addresses::standard(reserve_host().unwrap())
-        };
-        let mut process = self.launch(member, addresses, build);
-        process
-            .wait_until(TIMEOUT, || http::call("GET", addresses.admin, "/v1/status", ""))
-            .unwrap();
-        self.members.insert(member, (addresses, process));
+        let former = self.members.members().get(member);
+        let addresses = former.map_or_else(
+            || Addresses::standard(reserve_host().unwrap()),
+            |former| former.addresses,
+        );
+        let mut started = self.launch(member, addresses, build);
+        let status = || http::call("GET", addresses.admin, "/v1/status", "");
+        started.process.wait_until(TIMEOUT, status).unwrap();
+        self.members.put(member, started);
     }
 
     /// The exit code of a build that must refuse a stopped member's volume.
     pub(crate) fn refusal(&self, member: usize, build: &Build) -> Option<i32> {
-        let mut process = self.launch(member, self.members[member].0, build);
+        let mut process = self.launch(member, self.members[member].addresses, build).process;
         let ended = wait_until("it exits", TIMEOUT, || {
             process.ended().unwrap().ok_or("it runs".to_owned())
         });
@@ -145,17 +131,17 @@ impl Cluster {
     }
 
     pub(crate) fn wait_until_ready(&mut self, member: usize) {
-        let (addresses, process) = &mut self.members[member];
+        let Member { addresses, process, .. } = &mut self.members[member];
         process.wait_until_ready(addresses.admin, TIMEOUT).unwrap();
     }
 
     pub(crate) fn stop(&mut self, member: usize) {
-        let status = self.members[member].1.terminate().unwrap();
+        let status = self.members[member].process.terminate().unwrap();
         assert!(status.success(), "member {member} ended with {status}");
     }
 
     pub(crate) fn kill(&mut self, member: usize) {
-        self.members[member].1.kill().unwrap();
+        self.members[member].process.kill().unwrap();
     }
 
     pub(crate) fn restart(&mut self, member: usize, build: &Build) {
@@ -174,17 +160,18 @@ impl Cluster {
     }
 
     pub(crate) fn client_address(&self, member: usize) -> SocketAddr {
-        self.members[member].0.client
+        self.members[member].addresses.client
     }
 
     pub(crate) fn admin_address(&self, member: usize) -> SocketAddr {
-        self.members[member].0.admin
+        self.members[member].addresses.admin
     }
 
     pub(crate) fn endpoints(&self) -> impl Iterator<Item = String> {
         self.members
+            .members()
             .iter()
-            .map(|(addresses, _)| format!("http://{}", addresses.client))
+            .map(|member| format!("http://{}", member.addresses.client))
     }
 
     pub(crate) fn client(&self, member: usize, keyspace: &str) -> KeyspaceClient {
@@ -192,32 +179,15 @@ impl Cluster {
     }
 
     pub(crate) fn get(&self, member: usize, path: &str) -> Value {
-        serde_json::from_str(&http::call("GET", self.admin_address(member), path, "").unwrap()).unwrap()
+        self.members.admin().get(member, path).unwrap()
     }
 
-    /// Sends an idempotent request to the members in turn, until one accepts it.
     pub(crate) fn call_leader(&self, method: &str, path: &str, body: &Value) -> Value {
-        let body = if body.is_null() {
-            String::new()
-        } else {
-            body.to_string()
-        };
-        let response = wait_until(path, TIMEOUT, || {
-            let mut refusals = Vec::new();
-            for (addresses, _) in &self.members {
-                match http::call(method, addresses.admin, path, &body) {
-                    Ok(response) => return Ok(response),
-                    Err(refusal) => refusals.push(refusal),
-                }
-            }
-            Err(refusals.join("\n"))
-        });
-        serde_json::from_str(&response.unwrap()).unwrap()
+        self.members.admin().call_leader(method, path, body).unwrap()
     }
 
     pub(crate) fn put_keyspace(&self, keyspace: &str, request: &Value) {
-        self.call_leader("PUT", &format!("/v1/keyspaces/{keyspace}"), request);
-        self.wait_for_layout(1);
+        self.members.admin().put_keyspace(keyspace, request, TIMEOUT).unwrap();
     }
 
     pub(crate) fn split(&self, keyspace: &str, keys: &[impl serde::Serialize]) {
@@ -225,20 +195,8 @@ impl Cluster {
         self.put_keyspace(keyspace, &request);
     }
 
-    /// Waits until all keyspaces have their shards, each with a leader and at least so many voters.
     pub(crate) fn wait_for_layout(&self, voters: usize) {
-        let serves = |shard: &Value| shard["leader"].is_string() && list(&shard["voters"]).len() >= voters;
-        let is_complete = |keyspace: &Value| {
-            keyspace["state"] == "Active"
-                && keyspace["currentShards"] == keyspace["desiredShards"]
-                && list(&keyspace["shards"]).iter().all(serves)
-        };
-        wait_until("the layout is complete", TIMEOUT, || {
-            let layout = self.call_leader("GET", "/v1/layout", &Value::Null);
-            let done = list(&layout["operations"]).is_empty() && list(&layout["keyspaces"]).iter().all(is_complete);
-            done.then_some(()).ok_or_else(|| layout.to_string())
-        })
-        .unwrap();
+        self.members.admin().wait_for_layout(voters, TIMEOUT).unwrap();
     }
 
     /// The shard map, a line for each shard.
@@ -255,13 +213,5 @@ impl Cluster {
             }
         }
         lines
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for (member, (_, process)) in self.members.iter().enumerate() {
-            log::print_after_failure(&name(member), process.log_path());
-        }
     }
 }

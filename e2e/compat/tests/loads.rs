@@ -32,7 +32,7 @@ struct Cli<'a> {
     admin: SocketAddr,
 }
 
-struct Running(Child);
+pub(crate) struct Running(pub(crate) Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
@@ -175,6 +175,64 @@ async fn a_rollback_that_is_stopped_changes_nothing_and_its_order_is_carried_out
     fs::remove_dir_all(cluster.directory().join("all/before")).unwrap();
     cli.succeeds(&line);
     assert_eq!(names(&client).await, "good later");
+    assert_eq!(blue(&cluster)["uid"], before["uid"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn default_is_as_it_was_after_a_cancelled_restore_or_rollback_and_its_backups_go_on_after_whole_ones() {
+    let [old, new, last] =
+        ["c1", "c2", "c3"].map(|id| Cluster::bootstrap_as(&Build::Current, &[], &format!("{id:0>16}")));
+    let in_folder = |cluster| Cli {
+        directory: old.directory(),
+        ..Cli::of(cluster)
+    };
+    old.client(0, DEFAULT).put("good", "").await.unwrap();
+    in_folder(&old).succeeds(BACK_UP);
+
+    let (cli, client) = (in_folder(&new), new.client(0, DEFAULT));
+    let state = || new.get(0, "/v1/tenants")["tenants"].take();
+    let stop = |line: &str| {
+        let before = state();
+        for step in ["/rows", "/end", "/freeze"] {
+            cli.stop_at(line, step, "TERM");
+            assert_eq!(state(), before, "{line} {step}");
+        }
+    };
+    stop("restore all");
+    assert_eq!(names(&client).await, "");
+    cli.succeeds("restore all");
+    cli.succeeds(BACK_UP);
+    client.put("mistake", "").await.unwrap();
+    let roll_back = "restore all --replace=before --holder=job";
+    stop(roll_back);
+    client.put("later", "").await.unwrap();
+    assert_eq!(names(&client).await, "good later mistake");
+    cli.succeeds(roll_back);
+    client.put("next", "").await.unwrap();
+    assert_eq!(names(&client).await, "good next");
+
+    cli.succeeds(BACK_UP);
+    in_folder(&last).succeeds("restore all --all-keyspaces");
+    assert_eq!(names(&last.client(0, DEFAULT)).await, "good next");
+    cli.succeeds("restore all --name=before --replace=undone");
+    assert_eq!(names(&client).await, "good later mistake");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_is_added_and_never_reports_changes_nothing_for_a_deletion_or_a_restore() {
+    let mut cluster = Cluster::bootstrap(&Build::Current);
+    let client = create_blue(&cluster, "good").await;
+    Cli::of(&cluster).succeeds(BACK_UP);
+    cluster.start(1, &Build::Current);
+    cluster.add_learner(1);
+    cluster.kill(1);
+    let (cli, before) = (Cli::of(&cluster), blue(&cluster));
+    drop_blue(&cluster);
+    client.put("late", "").await.unwrap_err();
+    cli.stop_at("restore all --keyspace=blue", "/rows", "TERM");
+    assert!(blue(&cluster).is_null(), "the load was staged");
+    cli.succeeds("restore all --keyspace=blue");
+    assert_eq!(names(&cluster.client(0, "blue")).await, "good");
     assert_eq!(blue(&cluster)["uid"], before["uid"]);
 }
 

@@ -14,6 +14,7 @@ mod records;
 mod telemetry;
 mod tenant_lives;
 mod tenant_states;
+mod upgrade_transfers;
 mod upgrades;
 mod users;
 mod versions;

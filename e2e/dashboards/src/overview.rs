@@ -146,7 +146,7 @@ fn clusters() -> Row {
                     (
                         "Leader",
                         Look::Label("pod"),
-                        r#"max by (namespace, althing_cluster, pod) (althing_raft_leader{ANY,shard="1"} == 1)"#,
+                        r#"max by (namespace, althing_cluster, pod) (althing_raft_leader{ANY,shard="1"} == 1) or on (namespace, althing_cluster) max by (namespace, althing_cluster, pod) (althing_raft_leader{ANY,shard="0"} == 1)"#,
                     ),
                     (
                         "Volume free",

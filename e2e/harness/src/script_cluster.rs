@@ -5,13 +5,11 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 
-use althing_launcher::Addresses;
+use althing_launcher::{Addresses, Cluster, Member};
 use serde_json::{Value, json};
 
-use crate::background::Background;
 use crate::error::{Error, Result};
 use crate::etcd_flags::Place;
-use crate::http::call;
 use crate::ports::member_addresses;
 
 /// Names of the members, as in the docs.
@@ -19,56 +17,48 @@ const NAMES: [&str; 3] = ["orders-0", "orders-1", "orders-2"];
 /// Time limit until the members have formed their cluster, which takes seconds on an idle machine.
 const READY_LIMIT: Duration = Duration::from_secs(60);
 
-/// Members of one cluster. They are killed on drop, and when this process's main thread ends.
-#[derive(Debug)]
-struct Cluster {
-    processes: Vec<Background>,
-    /// What the script has to know of each: its name, URLs and process id.
-    told: Vec<Value>,
+/// Starts members of this program with their files in a folder, and waits until all of them serve.
+fn start(program: &Path, folder: &Path) -> Result<Cluster> {
+    let folders = NAMES.map(|name| folder.join(name));
+    let mut places = Vec::new();
+    for (name, folder) in NAMES.into_iter().zip(&folders) {
+        fs::create_dir_all(folder).map_err(Error::io("create", folder))?;
+        let addresses = member_addresses(Ipv4Addr::LOCALHOST)?;
+        places.push(Place {
+            name,
+            folder,
+            addresses,
+        });
+    }
+    let (listed, mut cluster) = (Vec::from_iter(places.iter().map(Place::listed)), Cluster::default());
+    for (number, place) in places.iter().enumerate() {
+        let mut command = place.command(program, &listed.join(","))?;
+        // The admin page follows keys at the client port.
+        command.arg(format!("--cors=http://{}", place.addresses.admin));
+        let member = Member::start(place.addresses, command, &place.folder.join("log"));
+        cluster.put(number, member.map_err(Error::io("start", program))?);
+    }
+    for (number, place) in places.iter().enumerate() {
+        let ready = cluster[number]
+            .process
+            .wait_until_ready(place.addresses.admin, READY_LIMIT);
+        ready.map_err(Error::io("start", program))?;
+    }
+    Ok(cluster)
 }
 
-impl Cluster {
-    /// Starts members of this program with their files in a folder, and waits until all of them serve.
-    fn start(program: &Path, folder: &Path) -> Result<Self> {
-        let folders = NAMES.map(|name| folder.join(name));
-        let mut places = Vec::new();
-        for (name, folder) in NAMES.into_iter().zip(&folders) {
-            fs::create_dir_all(folder).map_err(Error::io("create", folder))?;
-            places.push(Place {
-                name,
-                folder,
-                addresses: member_addresses(Ipv4Addr::LOCALHOST)?,
-            });
-        }
-        let listed: Vec<String> = places.iter().map(Place::listed).collect();
-        let mut cluster = Self {
-            processes: Vec::new(),
-            told: Vec::new(),
-        };
-        for place in &places {
-            let mut command = place.command(program, &listed.join(","))?;
-            let Addresses { client, admin, .. } = place.addresses;
-            // The admin page follows keys at the client port.
-            command.arg(format!("--cors=http://{admin}"));
-            let process = Background::start(&mut command, &place.folder.join("log"))?;
-            cluster.told.push(json!({
-                "name": place.name, "client": format!("http://{client}"), "admin": format!("http://{admin}"),
-                "pid": process.id(),
-            }));
-            cluster.processes.push(process);
-        }
-        for (place, process) in places.iter().zip(&mut cluster.processes) {
-            process.wait_until(READY_LIMIT, || call("GET", place.addresses.admin, "/readyz", ""))?;
-        }
-        Ok(cluster)
-    }
+fn describe(cluster: &Cluster) -> Value {
+    let members = NAMES.iter().zip(cluster.members());
+    Value::from_iter(members.map(|(name, member)| {
+        let Addresses { client, admin, .. } = member.addresses;
+        json!({"name": name, "client": format!("http://{client}"), "admin": format!("http://{admin}"), "pid": member.process.id()})
+    }))
 }
 
 /// Runs `work` beside a new cluster of this program. It gets a list in JSON: the name, URLs and process id of each member.
 pub(crate) fn with_cluster(program: &Path, work: impl FnOnce(&str) -> Result<()>) -> Result<()> {
     let folder = std::env::temp_dir().join(format!("althing-scripts-{}", std::process::id()));
-    let used =
-        Cluster::start(program, &folder).and_then(|cluster| work(&Value::from(cluster.told.clone()).to_string()));
+    let used = start(program, &folder).and_then(|cluster| work(&describe(&cluster).to_string()));
     used.map_err(|error| {
         let logs = format!("the members' logs are in {}", folder.display());
         Error::refused(error.to_string(), logs)

@@ -1,5 +1,6 @@
 //! A cluster of one member on loopback, of etcd or of Althing.
 
+use althing_launcher::ClusterAdmin;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -7,15 +8,13 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use althing_admin::client::AdminClient;
-use althing_admin::{KeyspaceRequest, Partitioning};
 use althing_proto::etcdserverpb::RangeRequest;
 use althing_proto::etcdserverpb::kv_client::KvClient;
+use serde_json::json;
 use tokio::runtime::Runtime;
 
 use crate::background::Background;
 use crate::binaries::{OWN_PROFILE, build_node};
-use crate::command::wait_until;
 use crate::error::{Error, Result};
 use crate::etcd_flags::Place;
 use crate::ports::member_addresses;
@@ -156,33 +155,13 @@ impl Member {
 
     /// As [`Self::split`], and the keyspace retains its history for this time.
     pub fn lay_out(&self, keys: &[&str], retention: Option<Duration>) -> Result<()> {
-        let wanted = KeyspaceRequest {
-            shards: u32::try_from(keys.len() + 1).unwrap_or(u32::MAX),
-            partitioning: Some(Partitioning::Range {
-                split_keys: keys.iter().map(|key| (*key).to_owned()).collect(),
-            }),
-            retention_seconds: retention.map(|retention| retention.as_secs()),
-            ..KeyspaceRequest::default()
-        };
-        let admin =
-            AdminClient::new(&self.admin_url()).map_err(|error| Error::refused(error.to_string(), "run it again"))?;
-        let runtime = runtime()?;
-        wait_until("the member takes the layout", READY_LIMIT, || {
-            let asked = runtime.block_on(admin.put_keyspace(KEYSPACE, &wanted));
-            asked.map(drop).map_err(|error| error.to_string())
-        })
-        .map_err(|error| self.blame(&error))?;
-        wait_until("the keyspace has its shards", READY_LIMIT, || {
-            let layout = runtime.block_on(admin.layout()).map_err(|error| error.to_string())?;
-            let mut keyspaces = layout.keyspaces.iter();
-            let keyspace = keyspaces.find(|keyspace| keyspace.name == KEYSPACE);
-            let keyspace = keyspace.ok_or("there is no such keyspace")?;
-            if keyspace.current_shards == wanted.shards && layout.operations.is_empty() {
-                return Ok(());
-            }
-            Err(format!("{} shards; {}", keyspace.current_shards, keyspace.message))
-        })
-        .map_err(|error| self.blame(&error))
+        let wanted = json!({
+            "shards": keys.len() + 1, "partitioning": {"range": {"splitKeys": keys}},
+            "retentionSeconds": retention.map(|retention| retention.as_secs()),
+        });
+        let admin = ClusterAdmin::new([self.admin]);
+        let done = admin.put_keyspace(KEYSPACE, &wanted, READY_LIMIT);
+        done.map_err(|why| self.process.blame("the member", &why))
     }
 
     /// The end of its log.

@@ -22,18 +22,23 @@ const LIMIT: Duration = Duration::from_secs(60);
 const RESTARTS: usize = 3;
 
 struct Tenant {
+    name: &'static str,
     member: Member,
     address: SocketAddr,
     folder: TempDir,
 }
 
 impl Tenant {
-    fn start() -> Self {
+    fn start(name: &'static str) -> Self {
         let mut member = Member::start_own().unwrap();
-        let [address, ..] = free_addresses(Ipv4Addr::LOCALHOST).unwrap();
-        let layout = json!({"shards": 1, "port": address.port()}).to_string();
-        let declare = || http::call("PUT", member.admin(), "/v1/keyspaces/blue", &layout);
-        wait_until("the tenant is declared", LIMIT, declare).unwrap();
+        let [mut address, ..] = free_addresses(Ipv4Addr::LOCALHOST).unwrap();
+        if name == "default" {
+            address = member.endpoint().parse().unwrap();
+        } else {
+            let layout = json!({"shards": 1, "port": address.port()}).to_string();
+            let declare = || http::call("PUT", member.admin(), &format!("/v1/keyspaces/{name}"), &layout);
+            wait_until("the tenant is declared", LIMIT, declare).unwrap();
+        }
         let put = || http::call("POST", address, "/v3/kv/put", r#"{"key": "aw=="}"#);
         wait_until("the tenant serves", LIMIT, put).unwrap();
         for _ in 0..RESTARTS {
@@ -41,6 +46,7 @@ impl Tenant {
             wait_until("the tenant serves again", LIMIT, put).unwrap();
         }
         Self {
+            name,
             member,
             address,
             folder: tempfile::tempdir().unwrap(),
@@ -51,7 +57,15 @@ impl Tenant {
     fn command_lines(&self) -> [Vec<String>; 2] {
         let cli = build_cli().unwrap().display().to_string();
         let (endpoint, admin) = (self.member.endpoint(), self.member.admin_url());
-        let common = ["backups", "--keyspace=blue", "--endpoint", &endpoint, "--admin", &admin];
+        let common = [
+            "backups",
+            "--keyspace",
+            self.name,
+            "--endpoint",
+            &endpoint,
+            "--admin",
+            &admin,
+        ];
         [vec![&cli, "backup"], vec![&cli, "restore", "--replace=before"]]
             .map(|own: Vec<&str>| own.into_iter().chain(common).map(str::to_owned).collect())
     }
@@ -69,7 +83,7 @@ impl Tenant {
 #[ignore = "needs Python, and installs Patroni"]
 fn patroni_keeps_its_leader_key_and_sees_the_restored_settings() {
     let patroni = applications::build("patroni").unwrap().remove(0);
-    let tenant = Tenant::start();
+    let tenant = Tenant::start("blue");
     let mut python = tenant.command("python3");
     python
         .env("PYTHONPATH", patroni.built())
@@ -81,7 +95,12 @@ fn patroni_keeps_its_leader_key_and_sees_the_restored_settings() {
 #[test]
 #[ignore = "needs kube-apiserver: cargo xtask setup"]
 fn a_kube_apiserver_reloads_its_cache_and_goes_on_writing() {
-    let tenant = Tenant::start();
+    for name in ["blue", "default"] {
+        roll_back_under_a_kube_apiserver(&Tenant::start(name));
+    }
+}
+
+fn roll_back_under_a_kube_apiserver(tenant: &Tenant) {
     let [back_up, roll_back] = tenant.command_lines();
     let althing = |line: &[String]| run(tenant.command(&line[0]).args(&line[1..])).unwrap();
     let runtime = Runtime::new().unwrap();

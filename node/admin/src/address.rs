@@ -1,5 +1,6 @@
 //! Checks of addresses that other programs connect to. An address is checked when it is configured; otherwise the
-//! mistake shows only when a client or peer fails to connect.
+//! mistake shows only when a client or peer fails to connect. The crate `url` would mend what is refused here, and hide a
+//! missing port.
 
 use std::borrow::Cow;
 use std::net::{IpAddr, Ipv6Addr};

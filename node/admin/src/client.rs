@@ -10,7 +10,7 @@ mod tenants;
 pub use connector::{AdminConnector, AdminTimeouts, RequestSender};
 pub use error::AdminError;
 
-use reqwest::{Body, Method, RequestBuilder};
+use reqwest::{Method, RequestBuilder};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
@@ -100,10 +100,6 @@ impl AdminClient {
         self.exchange(method, path, with(body, self.connector.timeouts.local))
             .await
             .map(drop)
-    }
-
-    async fn upload<T: DeserializeOwned>(&self, path: &str, body: Body) -> Result<T, AdminError> {
-        self.call(Method::POST, path, |request| request.body(body)).await
     }
 }
 

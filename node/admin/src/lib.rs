@@ -24,6 +24,7 @@ pub mod overview;
 pub mod recovery;
 pub mod retention;
 pub mod staging;
+pub mod tenant_status;
 pub mod tenants;
 pub mod text;
 pub mod transfer;

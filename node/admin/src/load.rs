@@ -1,18 +1,13 @@
-//! Loading a keyspace from elsewhere, with its revisions, versions and leases: restore and import.
+//! What a [staged load](crate::staging) sends, under the name of its hidden keyspace. Any member takes these calls.
 //!
-//! 1. `PUT /v1/keyspaces/{name}` with `loading: true` makes the keyspace, or closes one that never had a key. From then on
-//!    its clients are refused.
-//! 2. `POST /v1/keyspaces/{name}/rows` loads a batch; any member takes it. The body is a `LoadBatch` of `althing-store`
-//!    (`LoadBatch::encode`), of at most [`BODY_BYTES_MAX`] bytes. Of each key the newest change counts, so sending a batch
-//!    again changes nothing. Send batches one after another: a lease must be there before the keys that have it.
-//! 3. `POST /v1/keyspaces/{name}/users` takes over users, roles and whether clients have to log in; any member takes them. The
-//!    body is a database file of etcd with the buckets `auth`, `authUsers` and `authRoles`, of at most [`USERS_BYTES_MAX`]
-//!    bytes, or nothing if there are no users. The file has the hashes of passwords, which no call of this API shows. Make this
-//!    call before the next one, so that no client gets in without a login. Sending the same users again changes nothing.
-//!    An empty body only asks, also about a keyspace that serves or does not exist yet.
-//! 4. `POST /v1/keyspaces/{name}/loaded` sets the keyspace's revision and lets it serve. Repeating it changes nothing.
+//! * `POST /v1/keyspaces/{name}/rows` loads a batch: `LoadBatch::encode` of `althing-kv`, of at most [`BODY_BYTES_MAX`] bytes. Of each key
+//!   the newest change counts, so sending a batch again changes nothing. Send batches one after another: a lease must be there before
+//!   the keys that have it.
+//! * `POST /v1/keyspaces/{name}/users` takes over users, roles and whether clients have to log in. The body is a database file of etcd
+//!   with the buckets `auth`, `authUsers` and `authRoles`, of at most [`USERS_BYTES_MAX`] bytes. It has the hashes of passwords, which no
+//!   call of this API shows. An empty body only asks, also about a keyspace that serves or does not exist yet.
 //!
-//! To give up, drop the keyspace.
+//! `PUT /v1/keyspaces/{name}` with `loading: true` closes a keyspace that never had a key, until a load replaces it.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -49,18 +44,13 @@ pub struct UsersAnswer {
     pub is_protected: bool,
 }
 
-/// Ends a load.
+/// Ends a load in place, which only a Job of 0.1.1 makes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "camelCase")]
 pub struct LoadedRequest {
-    /// The keyspace's revision from now on, at least that of its newest key.
+    /// As [`crate::staging::EndRequest::revision`].
     pub revision: i64,
-    /// Older revisions than this one count as compacted. An import names the revision at which it read all keys, so that
-    /// watches can go on from a later one. A restore names `revision`, so that every watch and cache notices.
+    /// As [`crate::staging::EndRequest::compacted`].
     pub compacted: i64,
-    /// Whether the keys needed a login at their source. Then only a keyspace that [is protected](UsersAnswer::is_protected) opens.
-    #[serde(default)]
-    pub needs_login: bool,
 }
 
 /// `POST`: as [`crate::paths::BOOTSTRAP`], but the keyspace `default` refuses clients until it is loaded. It is a path and

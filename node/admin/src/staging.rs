@@ -63,7 +63,8 @@ pub struct StageRequest {
     /// Whether the tenant [moves](crate::migration) here. Only then may it have left this cluster before.
     #[serde(default)]
     pub is_move: bool,
-    /// As [`crate::load::LoadedRequest::needs_login`], for the swap.
+    /// Whether the keys needed a login at their source. Then the swap opens only a keyspace that
+    /// [is protected](crate::load::UsersAnswer::is_protected).
     #[serde(default)]
     pub needs_login: bool,
 }
@@ -114,9 +115,10 @@ pub struct CompactRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct EndRequest {
-    /// As [`crate::load::LoadedRequest::revision`].
+    /// The keyspace's revision from now on, at least that of its newest key.
     pub revision: i64,
-    /// As [`crate::load::LoadedRequest::compacted`].
+    /// Older revisions than this one count as compacted. An import names the revision at which it read all keys, so that
+    /// watches can go on from a later one. A restore names `revision`, so that every watch and cache notices.
     pub compacted: i64,
     /// Loaded leases to revoke.
     #[serde(default)]

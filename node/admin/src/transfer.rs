@@ -101,7 +101,8 @@ impl TransferReport {
     pub fn to_json(&self) -> Value {
         let mut json = serde_json::json!(self);
         if let Value::Object(fields) = &mut json {
-            fields.retain(|_, value| !value.is_null());
+            // After a switch from an etcd, `null` says that the number is unknown.
+            fields.retain(|name, value| !value.is_null() || (name == "laterWrites" && self.fenced.is_some()));
         }
         json
     }
@@ -127,13 +128,20 @@ impl TransferReport {
     }
 }
 
+/// Whether a keyspace refuses clients until it is loaded.
+#[must_use]
+pub fn is_loading(keyspaces: &[KeyspaceStatus], name: &str) -> bool {
+    keyspaces
+        .iter()
+        .any(|keyspace| keyspace.name == name && keyspace.loading)
+}
+
 /// Why a restore of all keyspaces may not begin. It would close `default` of a cluster that serves tenants.
 #[must_use]
 pub fn cluster_in_use(keyspaces: &[KeyspaceStatus]) -> Option<String> {
     let has_keys = |keyspace: &&KeyspaceStatus| keyspace.shards.iter().any(|shard| shard.keys > 0);
     let name = &keyspaces.iter().find(has_keys)?.name;
-    let is_restoring = |keyspace: &KeyspaceStatus| keyspace.name == DEFAULT_KEYSPACE && keyspace.loading;
-    (!keyspaces.iter().any(is_restoring)).then(|| {
+    (!is_loading(keyspaces, DEFAULT_KEYSPACE)).then(|| {
         format!("keyspace {name} has keys; restore all keyspaces into a new cluster, or one into a new keyspace")
     })
 }

@@ -20,7 +20,8 @@ use bytes::Bytes;
 use std::sync::Arc;
 use tonic::Status;
 use tonic_health::ServingStatus;
-use tonic_health::server::HealthReporter;
+use tonic_health::pb::health_server::HealthServer;
+use tonic_health::server::{HealthReporter, HealthService};
 
 /// Services that the gRPC health service reports on; the empty name means the whole server.
 const SERVICES: [&str; 6] = [
@@ -32,16 +33,24 @@ const SERVICES: [&str; 6] = [
     "etcdserverpb.Maintenance",
 ];
 
-/// Sets the state that the gRPC health service reports. The node calls [`HealthSwitch::refresh`] whenever it may have
-/// changed.
+/// Sets the state that the gRPC health service reports.
 #[derive(Clone)]
 pub struct HealthSwitch {
     reporter: HealthReporter,
 }
 
 impl HealthSwitch {
-    pub(crate) fn new(reporter: HealthReporter) -> Self {
-        Self { reporter }
+    /// One that reports `NotServing`.
+    pub async fn new() -> Self {
+        let switch = Self {
+            reporter: HealthReporter::new(),
+        };
+        switch.shut_down().await;
+        switch
+    }
+
+    pub(crate) fn service(&self) -> HealthServer<HealthService> {
+        HealthServer::new(HealthService::from_health_reporter(self.reporter.clone()))
     }
 
     /// Reports that this member does not serve, at the beginning of a graceful shutdown.
@@ -64,7 +73,7 @@ impl HealthSwitch {
 
 /// What the plain HTTP routes look at.
 struct Probes {
-    keyspace: Arc<dyn Keyspace>,
+    keyspace: Box<dyn Fn() -> Arc<dyn Keyspace> + Send + Sync>,
     linearizable: OneLook<Result<(), KeyspaceError>>,
     serializable: OneLook<Result<(), KeyspaceError>>,
     /// The page, with its content type.
@@ -74,7 +83,8 @@ struct Probes {
 impl Probes {
     /// Reads a key that clients do not use.
     async fn read(&self, consistency: Consistency) -> Result<(), KeyspaceError> {
-        if self.keyspace.withholds_data() {
+        let keyspace = (self.keyspace)();
+        if keyspace.withholds_data() {
             // It is alive: a restart would only make it begin again.
             return match consistency {
                 Consistency::Linearizable => Err(KeyspaceError::Op(OpError::Loading)),
@@ -87,9 +97,8 @@ impl Probes {
         };
         if consistency == Consistency::Linearizable {
             // A member that cannot tell which users there are serves no client.
-            self.keyspace.guard()?;
+            keyspace.guard()?;
         }
-        let keyspace = Arc::clone(&self.keyspace);
         let read = || async move {
             let range = Range {
                 count_only: true,
@@ -140,7 +149,7 @@ impl Check {
     }
 
     async fn run(self, probes: &Probes) -> Result<(), String> {
-        let keyspace = &probes.keyspace;
+        let keyspace = (probes.keyspace)();
         let read = |consistency| async move {
             let read = probes.read(consistency).await;
             read.map_err(|error| status_of(&error).message().to_owned())
@@ -157,8 +166,8 @@ impl Check {
     }
 }
 
-/// The plain HTTP routes: the checks of health, `/version` and `/metrics`.
-pub fn routes(keyspace: Arc<dyn Keyspace>) -> Router {
+/// The plain HTTP routes: the checks of health, `/version` and `/metrics`, of the keyspace that `keyspace` gives then.
+pub fn routes(keyspace: impl Fn() -> Arc<dyn Keyspace> + Send + Sync + 'static) -> Router {
     let mut router = Router::new()
         .route("/health", probe(health))
         .route("/version", probe(version))
@@ -170,7 +179,7 @@ pub fn routes(keyspace: Arc<dyn Keyspace>) -> Router {
         }
     }
     router.with_state(Arc::new(Probes {
-        keyspace,
+        keyspace: Box::new(keyspace),
         linearizable: OneLook::default(),
         serializable: OneLook::default(),
         metrics: OneLook::default(),
@@ -230,12 +239,11 @@ pub(crate) fn refuse(status: &Status) -> Response {
 /// The member's metrics, for scrapers of etcd's client port; the admin port serves the same text. They tell about all
 /// keyspaces, so clients whose certificate is for one of them do not get them.
 async fn metrics(State(probes): State<Arc<Probes>>, extensions: Extensions, headers: HeaderMap) -> Response {
-    let common_name = extensions.get::<CommonName>();
-    let names_keyspace = |name| user_and_keyspace(name).is_some() && probes.keyspace.user_of(name) != Some(name);
+    let (keyspace, common_name) = ((probes.keyspace)(), extensions.get::<CommonName>());
+    let names_keyspace = |name| user_and_keyspace(name).is_some() && keyspace.user_of(name) != Some(name);
     if common_name.map(CommonName::as_str).is_some_and(names_keyspace) {
         return refuse(&access_refused(AccessError::Denied));
     }
-    let keyspace = Arc::clone(&probes.keyspace);
     let look = || async move {
         let page = keyspace.metrics().await?;
         Some((page.content_type, Bytes::from(page.text)))
@@ -251,7 +259,7 @@ async fn metrics(State(probes): State<Arc<Probes>>, extensions: Extensions, head
 /// etcd's `/health`: checks the alarms, then the leader, then a read. With `?serializable=true` it checks this member
 /// alone.
 async fn health(State(probes): State<Arc<Probes>>, RawQuery(query): RawQuery) -> Response {
-    let keyspace = &probes.keyspace;
+    let keyspace = (probes.keyspace)();
     let query = query.unwrap_or_default();
     let has = |parameter: &str| query.split('&').any(|given| given == parameter);
     let consistency = if has("serializable=true") {

@@ -156,12 +156,13 @@ macro_rules! with_gzip {
 }
 
 /// Makes the server of a keyspace. The node binds the port, sets `TCP_NODELAY`, passes connections to [`serve`], and
-/// calls [`HealthSwitch::refresh`]. Until its first call, the health service reports `NotServing`.
-pub async fn server(
+/// sets `health`.
+pub fn server(
     keyspace: Arc<dyn Keyspace>,
     settings: ServerSettings,
     observer: Arc<dyn Observer>,
-) -> (ClientServer, HealthSwitch) {
+    health: &HealthSwitch,
+) -> ClientServer {
     let ServerSettings {
         limits,
         logins,
@@ -185,11 +186,9 @@ pub async fn server(
     let lock = LockServer::new(lock).max_decoding_message_size(decoding);
     let election = ElectionService::new(gate.clone(), limits.max_request_bytes);
     let election = ElectionServer::new(election).max_decoding_message_size(decoding);
-    let (reporter, health_service) = tonic_health::server::health_reporter();
-    let switch = HealthSwitch::new(reporter);
-    switch.shut_down().await;
+    let health_service = health.service();
 
-    let routes = Routes::from(health::routes(keyspace).fallback(unknown))
+    let routes = Routes::from(health::routes(move || Arc::clone(&keyspace)).fallback(unknown))
         .add_service(with_gzip!(kv))
         .add_service(watch)
         .add_service(with_gzip!(lease))
@@ -210,7 +209,7 @@ pub async fn server(
         decoding_bytes_max: decoding,
         max_concurrent_streams: limits.max_concurrent_streams,
     };
-    (ClientServer(Arc::new(services)), switch)
+    ClientServer(Arc::new(services))
 }
 
 /// Calls that are answered without tonic.

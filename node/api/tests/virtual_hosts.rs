@@ -17,9 +17,12 @@ use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
 
 async fn keyspace(local: Arc<Local>) -> ClientServer {
-    althing_api::server(local, ServerSettings::default(), Arc::new(()))
-        .await
-        .0
+    althing_api::server(
+        local,
+        ServerSettings::default(),
+        Arc::new(()),
+        &althing_api::health::HealthSwitch::new().await,
+    )
 }
 
 /// A port, and its connections with the service that answers them.
@@ -153,9 +156,12 @@ async fn a_client_that_names_its_keyspace_never_gets_the_default_one() {
     let virtual_hosts = VirtualHosts::new(keyspace(Arc::new(Local::new())).await);
     let mut settings = ServerSettings::default();
     settings.logins.keyspace = Some("orders".to_owned());
-    let orders = althing_api::server(Arc::new(Local::new()), settings, Arc::new(()))
-        .await
-        .0;
+    let orders = althing_api::server(
+        Arc::new(Local::new()),
+        settings,
+        Arc::new(()),
+        &althing_api::health::HealthSwitch::new().await,
+    );
     virtual_hosts.put("orders", orders);
     let (by_name, _keeper) = PortService::by_name(virtual_hosts.clone());
     let (address, arrivals) = port(by_name).await;

@@ -67,7 +67,7 @@ fn cut(keys: &[&str]) -> MetaState {
 }
 
 fn table(state: &MetaState) -> RouteTable {
-    RouteTable::all(state).remove(&KeyspaceId::DEFAULT).unwrap()
+    RouteTable::all(state).remove(&KeyspaceId::FIRST).unwrap()
 }
 
 fn groups(table: &RouteTable, keys: &KeyRange) -> Vec<u64> {
@@ -104,7 +104,7 @@ fn routes_are_settled_while_the_map_has_the_same_shards_and_none_is_being_change
     assert!(!table.is_settled(&cut(&["b", "c"])));
     assert!(!table.is_settled(&cut(&["b"])));
     let split = Operation {
-        keyspace: KeyspaceId::DEFAULT,
+        keyspace: KeyspaceId::FIRST,
         work: Work::Split {
             parent: GroupId(100),
             child: GroupId(101),
@@ -131,7 +131,7 @@ fn routes_are_settled_while_the_map_has_the_same_shards_and_none_is_being_change
 
 /// Turns the default keyspace into a hashed one, whose shards have equal parts of the slots.
 fn hash(state: &mut MetaState, partitioning: Partitioning) {
-    state.keyspaces.get_mut(&KeyspaceId::DEFAULT).unwrap().partitioning = partitioning;
+    state.keyspaces.get_mut(&KeyspaceId::FIRST).unwrap().partitioning = partitioning;
     let Partitioning::Hash { slots, .. } = partitioning else {
         panic!("{partitioning:?}");
     };
@@ -170,7 +170,7 @@ fn a_directory_of_a_hashed_keyspace_lies_in_one_shard() {
 fn a_keyspace_that_does_not_serve_has_no_routes() {
     let mut state = cut(&["b"]);
     for unfit in [KeyspaceState::Creating, KeyspaceState::Dropping] {
-        state.keyspaces.get_mut(&KeyspaceId::DEFAULT).unwrap().state = unfit;
+        state.keyspaces.get_mut(&KeyspaceId::FIRST).unwrap().state = unfit;
         assert_eq!(RouteTable::all(&state), BTreeMap::new());
     }
 }
@@ -232,7 +232,7 @@ fn everything() -> MetaState {
     let mut state = cut(&["b\0", "d"]);
     state.members.get_mut(&MemberId(2)).unwrap().state = MemberState::Draining;
     state.members.get_mut(&MemberId(3)).unwrap().labels = BTreeMap::from([("zone".to_owned(), "a".to_owned())]);
-    let keyspace = state.keyspaces.get_mut(&KeyspaceId::DEFAULT).unwrap();
+    let keyspace = state.keyspaces.get_mut(&KeyspaceId::FIRST).unwrap();
     keyspace.source = RevisionSource::Sequenced;
     keyspace.sequencer = Some(GroupId(50));
     keyspace.replicas = Some(3);
@@ -329,7 +329,7 @@ fn everything() -> MetaState {
     ];
     for (number, work) in works.into_iter().enumerate() {
         let operation = Operation {
-            keyspace: KeyspaceId::DEFAULT,
+            keyspace: KeyspaceId::FIRST,
             work,
             since: 1_700_000_000,
             phase_since: 1_700_000_001,

@@ -1,7 +1,7 @@
 use super::*;
 use althing_store::ops::{Compare, CompareOp, CompareTarget, Delete};
 
-const KEYSPACE: KeyspaceId = KeyspaceId::DEFAULT;
+const KEYSPACE: KeyspaceId = KeyspaceId::FIRST;
 
 fn name(keyspace: KeyspaceId) -> Option<String> {
     (keyspace == KEYSPACE).then(|| "default".to_owned())

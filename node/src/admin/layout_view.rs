@@ -232,7 +232,7 @@ impl View<'_> {
             state: match record.state {
                 map::KeyspaceState::Creating => KeyspaceState::Creating,
                 // Until its name is found here, its requests wait.
-                map::KeyspaceState::Active if id != KeyspaceId::DEFAULT && !self.names.contains(&record.name) => {
+                map::KeyspaceState::Active if id != KeyspaceId::FIRST && !self.names.contains(&record.name) => {
                     KeyspaceState::Creating
                 }
                 map::KeyspaceState::Active => KeyspaceState::Active,

@@ -15,7 +15,7 @@ use althing_routing::keyspace::KeyspaceRouter;
 use althing_routing::shard_map::ShardMap;
 use althing_shard::map::{KeyspaceId, KeyspaceState, RouteTable};
 use althing_shard::meta::MetaState;
-use althing_shard::meta::tenants::{LoadFailure, TenantState, load_name};
+use althing_shard::meta::tenants::{LoadFailure, TenantMap, TenantState, load_name};
 use althing_store::KeyspaceError;
 use althing_store::load::{LoadBatch, REVISION_MAX};
 use althing_store::ops::{OpError, Revision};
@@ -97,17 +97,21 @@ async fn find_loading(context: &Context, name: &str) -> Result<KeyspaceId, ApiEr
     if let Some(id) = hidden.map(|(id, _)| id).find(|id| load_name(*id) == name) {
         return Ok(context.tenants(&shard_map).load(id).map(|_| id)?);
     }
-    context.tenants(&shard_map).check_visible(name)?;
-    match shard_map.state.keyspace(name) {
+    find_loaded_in_place(context.tenants(&shard_map), name)
+}
+
+fn find_loaded_in_place(map: TenantMap<'_>, name: &str) -> Result<KeyspaceId, ApiError> {
+    map.check_visible(name)?;
+    match map.state().keyspace(name) {
         None => Err(refuse(
             ProblemReason::NotFound,
             format!("there is no keyspace {name:?}"),
         )),
-        Some((_, record)) if !record.loading => Err(refuse(
+        Some((id, _)) if map.is_loaded_in_place(id) => Ok(id),
+        Some(_) => Err(refuse(
             ProblemReason::Conflict,
-            format!("keyspace {name:?} serves clients; PUT it with loading: true first, while it has no keys"),
+            format!("keyspace {name:?} gets keys only by a staged load; use the CLI of this release"),
         )),
-        Some((id, _)) => Ok(id),
     }
 }
 
@@ -250,12 +254,13 @@ pub(super) async fn users(
         .map(Json)
 }
 
-/// Ends the load of a keyspace: it has this revision, and serves; repeating it changes nothing
+/// During an upgrade, ends the load of `default` that a Job of 0.1.1 has begun; repeating it changes nothing
 #[utoipa::path(post, path = paths::LOADED, request_body = LoadedRequest,
     params(("name" = String, Path, description = "name of the keyspace")), responses(
     (status = 200, description = "it serves; the keyspace as it is now", body = KeyspaceStatus),
-    (status = 400, description = "a key has a newer revision, the compacted one is newer, or keys that needed a login would be open", body = Problem),
+    (status = 400, description = "a key has a newer revision, or the compacted one is newer", body = Problem),
     (status = 404, description = "no such keyspace", body = Problem),
+    (status = 409, description = "the keyspace waits for a staged load", body = Problem),
     (status = 421, description = "ask the leader", body = Problem),
     (status = 503, description = "no quorum in time", body = Problem),
 ))]
@@ -264,21 +269,13 @@ pub(super) async fn loaded(
     Path(name): Path<String>,
     Json(request): Json<LoadedRequest>,
 ) -> Result<Json<KeyspaceStatus>, ApiError> {
-    let LoadedRequest {
-        revision,
-        compacted,
-        needs_login,
-    } = request;
+    let LoadedRequest { revision, compacted } = request;
     check_revisions(revision, compacted)?;
     check_leads(&context)?;
     let present = context.present_map().await?;
     context.tenants(&present).check_visible(&name)?;
-    if let Some((id, record)) = present.state.keyspace(&name)
-        && record.loading
-    {
-        if needs_login {
-            protection::check(&context, context.tenants(&present), id).await?;
-        }
+    if present.state.keyspace(&name).is_some_and(|(_, record)| record.loading) {
+        let id = find_loaded_in_place(context.tenants(&present), &name)?;
         let router = router(&context, id);
         let ended = router.end_load(&context.scheduler, Revision(revision), Revision(compacted));
         ended.await.map_err(|error| refused_end(&error, revision))?;

@@ -36,6 +36,7 @@ mod trace;
 mod why;
 mod withdrawal;
 
+use crate::client::servers::DefaultKeyspace;
 use crate::clock::Clock;
 use crate::config::tls::AdminReads;
 use crate::join::Joiner;
@@ -52,7 +53,6 @@ use althing_admin::paths;
 use althing_admin::recovery::{FENCE_PATH, META_PATH, SHARDS_PATH};
 use althing_admin::staging::{COMPACT_PATH, END_PATH, FREEZE_PATH, LOAD_PATH, LOADS_PATH, PAGE_PATH, SWAP_PATH};
 use althing_admin::tenants::{DELETION_PATH, LIST_PATH, ORDERS_PATH, PLATFORM_TOKEN_PATH, REVOCATION_PATH};
-use althing_api::keyspace::Keyspace;
 use althing_api::{Clients, LoginSettings};
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
@@ -99,9 +99,9 @@ pub(crate) async fn serve(acceptor: Acceptor, context: Context, connections_max:
 }
 
 /// Serves metrics and the checks of health alone, as etcd's `--listen-metrics-urls` does, until the task is aborted.
-pub(crate) async fn serve_probes(acceptor: Acceptor, keyspace: Arc<dyn Keyspace>, connections_max: usize) {
+pub(crate) async fn serve_probes(acceptor: Acceptor, default: DefaultKeyspace, connections_max: usize) {
     let admins = Admins::new(acceptor, connections_max);
-    let routes = althing_api::health::routes(keyspace).layer(from_fn(access::name_caller));
+    let routes = althing_api::health::routes(move || Arc::clone(&default.borrow())).layer(from_fn(access::name_caller));
     let service = routes.into_make_service_with_connect_info::<Caller>();
     if let Err(error) = axum::serve(admins, service).await {
         tracing::error!(%error, "the port for metrics failed");

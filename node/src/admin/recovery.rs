@@ -321,13 +321,13 @@ mod tests {
         let needed = |state: &MetaState| in_use(state).map(|(group, _)| group).collect::<Vec<_>>();
         assert_eq!(needed(&state), [GroupId::FIRST_SHARD]);
 
-        let mut keyspace = state.keyspaces[&KeyspaceId::DEFAULT].clone();
+        let mut keyspace = state.keyspaces[&KeyspaceId::FIRST].clone();
         keyspace.sequencer = Some(GroupId(7));
-        state.keyspaces.insert(KeyspaceId::DEFAULT, keyspace.clone());
+        state.keyspaces.insert(KeyspaceId::FIRST, keyspace.clone());
         assert_eq!(needed(&state), [GroupId::FIRST_SHARD, GroupId(7)]);
 
         keyspace.state = KeyspaceState::Creating;
-        state.keyspaces.insert(KeyspaceId::DEFAULT, keyspace);
+        state.keyspaces.insert(KeyspaceId::FIRST, keyspace);
         assert!(needed(&state).is_empty());
     }
 

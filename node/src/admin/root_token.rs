@@ -43,7 +43,7 @@ pub(super) async fn root_token(
     }
     tracing::info!(keyspace = name, "a caller of the admin API logs in as root");
     let logins = LoginSettings {
-        keyspace: (id != KeyspaceId::DEFAULT).then_some(name),
+        keyspace: (name != KeyspaceId::DEFAULT_NAME).then_some(name),
         ..context.logins
     };
     let token = logins.token(ROOT.to_owned(), root.since, &auth);

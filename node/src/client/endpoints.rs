@@ -7,6 +7,7 @@
 //! Clients of a port reconnect after this member has given up the keyspace's last replica, and after the keyspace's authorities have changed.
 
 use crate::client::connections::{self, Arrival};
+use crate::client::servers::{DefaultEndpoint, ServerFactory};
 use crate::health::{Health, Standing};
 use crate::net::accept::Acceptor;
 use crate::net::connection_limits::ConnectionSlots;
@@ -14,11 +15,10 @@ use crate::net::socket_options::Caller;
 use crate::net::tls::{KeyspaceClients, PortTls};
 use crate::platform::ShardMapCache;
 use crate::service::connection_report::holders;
-use crate::telemetry::metrics::Metrics;
-use crate::telemetry::{KeyspaceObserver, RequestObserver};
+use crate::telemetry::KeyspaceObserver;
 use althing_api::health::HealthSwitch;
 use althing_api::keyspace::Keyspace;
-use althing_api::{ClientServer, PortGuard, PortService, ServerSettings, VirtualHosts};
+use althing_api::{ClientServer, PortGuard, PortService, VirtualHosts};
 use althing_raft::ids::MemberId;
 use althing_routing::limits::tenants::Tenants;
 use althing_routing::shard_map::ShardMap;
@@ -90,10 +90,6 @@ pub(crate) fn withdrawal_time(shard_map: &ShardMap, member: MemberId) -> Duratio
 pub(crate) struct EndpointConfig {
     /// The client port's directory.
     pub(crate) virtual_hosts: VirtualHosts,
-    /// The default keyspace's server: it answers under every name that no other keyspace has.
-    pub(crate) default: ClientServer,
-    /// Its number.
-    pub(crate) default_id: u32,
     /// The address that ports are bound at.
     pub(crate) ip: IpAddr,
     /// What these ports speak; `None`: plain text.
@@ -103,21 +99,15 @@ pub(crate) struct EndpointConfig {
     pub(crate) client_slots: Arc<ConnectionSlots>,
     /// The limits of each keyspace.
     pub(crate) tenants: Arc<Tenants>,
-    /// How the default keyspace is served; the others only differ in their tokens.
-    pub(crate) settings: ServerSettings,
-    /// Counts and traces all requests.
-    pub(crate) observer: Arc<RequestObserver>,
-    /// Has the series of each keyspace.
-    pub(crate) metrics: Arc<Metrics>,
     /// See [`RECONNECT_DELAY`].
     pub(crate) reconnect_delay: Duration,
 }
 
 /// What is open.
-pub(crate) struct Endpoints<F> {
+pub(crate) struct Endpoints {
     config: EndpointConfig,
-    /// Gives a keyspace by its number.
-    keyspace: F,
+    servers: ServerFactory,
+    default: DefaultEndpoint,
     open: BTreeMap<String, Endpoint>,
 }
 
@@ -181,12 +171,13 @@ impl Drop for Port {
     }
 }
 
-impl<F: Fn(u32) -> Arc<dyn Keyspace>> Endpoints<F> {
-    /// Nothing but the client port. `keyspace` gives a keyspace by its number.
-    pub(crate) fn new(config: EndpointConfig, keyspace: F) -> Self {
+impl Endpoints {
+    /// Nothing but the client port.
+    pub(crate) fn new(config: EndpointConfig, servers: ServerFactory, default: DefaultEndpoint) -> Self {
         Self {
             config,
-            keyspace,
+            servers,
+            default,
             open: BTreeMap::new(),
         }
     }
@@ -241,7 +232,7 @@ impl<F: Fn(u32) -> Arc<dyn Keyspace>> Endpoints<F> {
 
     /// Closes what is not wanted any more and opens what is.
     pub(crate) async fn update(&mut self, wanted: &BTreeMap<String, Wanted>) {
-        let (virtual_hosts, metrics) = (&self.config.virtual_hosts, &self.config.metrics);
+        let (virtual_hosts, metrics) = (&self.config.virtual_hosts, &self.servers.metrics);
         let mut closing = Vec::new();
         self.open.retain(|name, endpoint| {
             let stays = wanted.get(name).is_some_and(|wanted| wanted.id == endpoint.id);
@@ -300,30 +291,23 @@ impl<F: Fn(u32) -> Arc<dyn Keyspace>> Endpoints<F> {
         self.config.client_slots.keyspace_ports.send_replace(ports.collect());
     }
 
-    async fn endpoint(&self, name: &str, id: u32) -> Endpoint {
-        let config = &self.config;
-        if id == config.default_id {
-            return Endpoint {
-                id,
-                server: config.default.clone(),
-                health: None,
-                is_serving: false,
-                port: None,
-                refused: None,
-            };
-        }
-        let keyspace = (self.keyspace)(id);
-        let mut settings = config.settings.clone();
-        // All keyspaces share the keys of JWT, and the user root of one keyspace has no rights in the next.
-        settings.logins.keyspace = Some(name.to_owned());
-        let observer = KeyspaceObserver::new(Arc::clone(&config.observer), Arc::clone(&config.metrics), name);
-        let (server, health) = althing_api::server(Arc::clone(&keyspace), settings, Arc::new(observer)).await;
-        config.virtual_hosts.put(name, server.clone());
-        tracing::info!(keyspace = name, "the keyspace has an endpoint now");
+    async fn endpoint(&mut self, name: &str, id: u32) -> Endpoint {
+        let virtual_hosts = &self.config.virtual_hosts;
+        let (server, health) = if name == KeyspaceId::DEFAULT_NAME {
+            let server = self.default.follow(&self.servers, KeyspaceId(id));
+            virtual_hosts.replace_default(server.clone());
+            (server, None)
+        } else {
+            let health = HealthSwitch::new().await;
+            let (keyspace, server) = self.servers.serve(name, KeyspaceId(id), &health);
+            virtual_hosts.put(name, server.clone());
+            tracing::info!(keyspace = name, "the keyspace has an endpoint now");
+            (server, Some((keyspace, health)))
+        };
         Endpoint {
             id,
             server,
-            health: Some((keyspace, health)),
+            health,
             is_serving: false,
             port: None,
             refused: None,

@@ -6,4 +6,5 @@ pub(crate) mod endpoints;
 pub(crate) mod port;
 pub(crate) mod readiness;
 mod scheduler;
+pub(crate) mod servers;
 pub(crate) mod withdrawal;

@@ -2,18 +2,15 @@
 
 use crate::client::connections::{self, ARRIVALS_MAX};
 use crate::client::endpoints::{EndpointConfig, RECONNECT_DELAY};
+use crate::client::servers::DefaultEndpoint;
 use crate::client::withdrawal::{BATCH_INTERVAL, batch_size};
 use crate::clock::Clock;
 use crate::net::accept::Acceptor;
 use crate::net::connection_limits::ConnectionSlots;
 use crate::replica::Replicas;
 use crate::runtime::Workers;
-use crate::telemetry::metrics::Metrics;
-use crate::telemetry::{KeyspaceObserver, RequestObserver};
 use althing_api::health::HealthSwitch;
-use althing_api::keyspace::Keyspace;
-use althing_api::{KeyspaceNames, PortGuard, PortService, ServerSettings, VirtualHosts};
-use althing_shard::map::KeyspaceId;
+use althing_api::{KeyspaceNames, PortGuard, PortService, VirtualHosts};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,19 +42,14 @@ pub(crate) struct ClientPort {
 impl ClientPort {
     /// Serves `default` from now on, under every name that no other keyspace has had. The second part of the result is for the other keyspaces,
     /// whose ports are at the address of the first acceptor on the network, with TLS if it has TLS.
-    pub(crate) async fn start(
+    pub(crate) fn start(
         acceptors: Vec<Acceptor>,
-        (default, names): (Arc<dyn Keyspace>, Arc<dyn KeyspaceNames>),
-        settings: ServerSettings,
-        (observer, metrics): (Arc<RequestObserver>, Arc<Metrics>),
+        (default, names): (&DefaultEndpoint, Arc<dyn KeyspaceNames>),
         client_slots: Arc<ConnectionSlots>,
         replicas: &Replicas,
         workers: &Workers,
     ) -> (Self, EndpointConfig) {
-        let of_default = KeyspaceObserver::new(Arc::clone(&observer), Arc::clone(&metrics), KeyspaceId::DEFAULT_NAME);
-        of_default.series();
-        let (server, health) = althing_api::server(default, settings.clone(), Arc::new(of_default)).await;
-        let virtual_hosts = VirtualHosts::with_names(server.clone(), names);
+        let virtual_hosts = VirtualHosts::with_names(default.server.clone(), names);
         let (port_service, open) = PortService::by_name(virtual_hosts.clone());
         let (drain, drained) = watch::channel(false);
         let (worker_queues, serving): (Vec<_>, Vec<_>) = workers
@@ -98,7 +90,7 @@ impl ClientPort {
         };
         let accepting = acceptors.into_iter().map(accept).collect();
         let port = Self {
-            health,
+            health: default.health.clone(),
             accepting,
             client_slots: Arc::clone(&client_slots),
             drain,
@@ -107,16 +99,11 @@ impl ClientPort {
         };
         let endpoints = EndpointConfig {
             virtual_hosts,
-            default: server,
-            default_id: KeyspaceId::DEFAULT.0,
             ip,
             tls,
             worker_queues,
             client_slots,
             tenants: Arc::clone(&replicas.tenants),
-            settings,
-            observer,
-            metrics,
             reconnect_delay: RECONNECT_DELAY,
         };
         (port, endpoints)

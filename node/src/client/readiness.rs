@@ -10,12 +10,11 @@ use crate::platform::ShardMapCache;
 use crate::replica::Replicas;
 use crate::replica::handle::ReplicaHandle;
 use crate::replica::membership::Membership;
-use crate::service::keyspace::RoutedKeyspace;
+use crate::service::local_member::LocalMember;
 use crate::setup::Setup;
 use crate::storage::groups::Groups;
 use crate::storage::volume_status::VolumeStatus;
 use althing_api::health::HealthSwitch;
-use althing_api::keyspace::Keyspace as _;
 use althing_raft::ids::{GroupId, Now};
 use althing_raft::io::Role;
 use althing_raft::roster::{ReadMode, ReadSpec};
@@ -82,12 +81,12 @@ pub(crate) struct ReadinessProbe {
     all_served: Option<(u64, u64)>,
 }
 
-/// What the keyspace lacks before clients may use it.
-fn unprepared(keyspace: &RoutedKeyspace) -> Option<String> {
-    if keyspace.awaits_takeover() {
+/// What `default` lacks before clients may use it.
+fn unprepared(member: &LocalMember) -> Option<String> {
+    if member.takeover.is_pending() {
         return Some("takes over the data of etcd".to_owned());
     }
-    let waits = keyspace.awaits_root();
+    let waits = member.awaits_root.load(Ordering::Acquire);
     waits.then(|| "waits for the user root, whose password the settings have".to_owned())
 }
 
@@ -316,7 +315,7 @@ impl ReadinessProbe {
     }
 
     /// Looks at the meta group, at the replicas, and at the member's health.
-    async fn look(&mut self, shard_map: &ShardMap, keyspace: &RoutedKeyspace) -> Readiness {
+    async fn look(&mut self, shard_map: &ShardMap, member: &LocalMember) -> Readiness {
         if let Some(reason) = self.unplaced(shard_map) {
             return Readiness::unready(reason);
         }
@@ -330,7 +329,7 @@ impl ReadinessProbe {
         {
             return Readiness::unready(reason);
         }
-        if let Err(reason) = self.check(shard_map, keyspace).await {
+        if let Err(reason) = self.check(shard_map, member).await {
             return Readiness::unready(reason);
         }
         let sickness = self
@@ -363,7 +362,7 @@ impl ReadinessProbe {
     }
 
     /// Why this member does not serve now, although nothing of its own stands against it.
-    async fn check(&mut self, shard_map: &ShardMap, keyspace: &RoutedKeyspace) -> Result<(), String> {
+    async fn check(&mut self, shard_map: &ShardMap, member: &LocalMember) -> Result<(), String> {
         let reached = *self.reached.get_or_insert(self.clock.now());
         let unserved = self.unserved(shard_map).await;
         // One look is an election, or a map that shows a split or a move a moment before this member has applied it.
@@ -376,17 +375,12 @@ impl ReadinessProbe {
         let keyspaces = shard_map.tables().map(|(id, _)| id);
         match replicas::obstacle(&unserved, keyspaces, starting, self.election_timeout) {
             Some(replica) => Err(replica.reason.clone()),
-            None => unprepared(keyspace).map_or(Ok(()), Err),
+            None => unprepared(member).map_or(Ok(()), Err),
         }
     }
 
-    /// Looks until the task is aborted. `switch` is that of `keyspace`'s health service.
-    pub(crate) async fn run(
-        mut self,
-        shard_maps: Arc<ShardMapCache>,
-        keyspace: Arc<RoutedKeyspace>,
-        switch: HealthSwitch,
-    ) {
+    /// Looks until the task is aborted. `switch` is that of the health service of `default`.
+    pub(crate) async fn run(mut self, shard_maps: Arc<ShardMapCache>, member: Arc<LocalMember>, switch: HealthSwitch) {
         let (mut failures, mut is_serving) = (0, false);
         loop {
             let shard_map = shard_maps.current();
@@ -399,7 +393,7 @@ impl ReadinessProbe {
             let readiness = match self.obstacle() {
                 Some(reason) => Readiness::unready(reason),
                 None => {
-                    let (mut found, present) = (self.look(&shard_map, &keyspace).await, self.health.standing());
+                    let (mut found, present) = (self.look(&shard_map, &member).await, self.health.standing());
                     failures = if found.standing < present { failures + 1 } else { 0 };
                     if (1..FAILURES_MAX).contains(&failures) {
                         found.standing = present;
@@ -413,7 +407,7 @@ impl ReadinessProbe {
             if before.standing != readiness.standing {
                 tracing::info!(ready, takes_clients, reason = readiness.reason, "readiness changed");
             }
-            if self.health.serves(KeyspaceId::DEFAULT) != is_serving {
+            if self.health.serves(shard_map.state.default_keyspace()) != is_serving {
                 is_serving = !is_serving;
                 switch.set(is_serving).await;
             }

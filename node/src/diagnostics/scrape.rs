@@ -153,7 +153,7 @@ impl Scraper {
                 .iter()
                 .any(|route| self.stores.get(route.group).is_some());
             // So the series of a cluster grow with its replicas, and not with members times keyspaces.
-            if id != KeyspaceId::DEFAULT && !has_replica && load.requests == 0 && load.refused == 0 {
+            if !shard_map.state.is_default(id) && !has_replica && load.requests == 0 && load.refused == 0 {
                 continue;
             }
             let record = shard_map.state.keyspaces.get(&id);

@@ -33,8 +33,7 @@ impl Node {
             for report in join_all(doubtful.iter().map(ask)).await {
                 match report {
                     Ok(ReplicaReport::View(view)) if view.features < FeatureLevel::OLDEST_PEER => return view.name,
-                    Ok(_) => pause = ASK_INTERVAL,
-                    Err(_) => {}
+                    Ok(_) | Err(_) => pause = ASK_INTERVAL,
                 }
             }
             tokio::time::sleep(pause).await;

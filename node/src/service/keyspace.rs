@@ -45,6 +45,8 @@ const FORMATION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// One keyspace.
 pub(crate) struct RoutedKeyspace {
     id: KeyspaceId,
+    /// Whether it had the name `default` when its server was made.
+    is_default: bool,
     member: Arc<LocalMember>,
     layer: Arc<RequestLayer>,
     router: KeyspaceRouter<Member>,
@@ -53,9 +55,10 @@ pub(crate) struct RoutedKeyspace {
 }
 
 impl RoutedKeyspace {
-    fn new(id: KeyspaceId, member: Arc<LocalMember>, layer: Arc<RequestLayer>) -> Self {
+    fn new(name: &str, id: KeyspaceId, member: Arc<LocalMember>, layer: Arc<RequestLayer>) -> Self {
         Self {
             id,
+            is_default: name == KeyspaceId::DEFAULT_NAME,
             scratch_places: member.scratch_places.for_another(),
             router: KeyspaceRouter::new(id, &layer).with_logged_terms(&member.logged_terms),
             member,
@@ -64,9 +67,12 @@ impl RoutedKeyspace {
         }
     }
 
-    /// Gives this member's keyspaces by their numbers.
-    pub(crate) fn by_id(member: Arc<LocalMember>, layer: Arc<RequestLayer>) -> impl Fn(u32) -> Arc<Self> {
-        move |id| Arc::new(Self::new(KeyspaceId(id), Arc::clone(&member), Arc::clone(&layer)))
+    /// Gives this member's keyspaces by their names and ids.
+    pub(crate) fn source(
+        member: Arc<LocalMember>,
+        layer: Arc<RequestLayer>,
+    ) -> impl Fn(&str, KeyspaceId) -> Arc<dyn Keyspace> {
+        move |name, id| Arc::new(Self::new(name, id, Arc::clone(&member), Arc::clone(&layer)))
     }
 
     fn table(&self) -> Result<Arc<RouteTable>, KeyspaceError> {
@@ -83,8 +89,8 @@ impl RoutedKeyspace {
     }
 
     /// Whether clients have to wait until the keyspace has the user that the settings ask for.
-    pub(crate) fn awaits_root(&self) -> bool {
-        self.id == KeyspaceId::DEFAULT && self.member.awaits_root.load(Ordering::Acquire)
+    fn awaits_root(&self) -> bool {
+        self.is_default && self.member.awaits_root.load(Ordering::Acquire)
     }
 
     /// etcd opens its client port only when it serves, so set-up scripts do not wait for a new member, and have no other one to ask.
@@ -100,8 +106,7 @@ impl RoutedKeyspace {
 
     /// Whether `admin@kubernetes` is a user here, as in etcd. Not once there has been a tenant: its certificates outlive its keyspace.
     fn has_only_plain_names(&self) -> bool {
-        let next_keyspace = self.layer.shard_maps.current().state.counters.next_keyspace;
-        self.member.has_etcd_certificates && next_keyspace == KeyspaceId::DEFAULT.0 + 1
+        self.member.has_etcd_certificates && !self.layer.shard_maps.current().state.has_had_tenants()
     }
 
     /// A removed member serves nothing while its process lasts.
@@ -112,10 +117,10 @@ impl RoutedKeyspace {
         Ok(())
     }
 
-    /// The group that stands for the keyspace where etcd has only one. The default keyspace has it before the first shard map.
+    /// The group that stands for the keyspace where etcd has only one. The first keyspace has it before the first shard map.
     fn first(&self) -> Option<GroupId> {
         let first = self.table().ok().map(|table| table.shards()[0].group);
-        first.or((self.id == KeyspaceId::DEFAULT).then_some(GroupId::FIRST_SHARD))
+        first.or((self.id == KeyspaceId::FIRST).then_some(GroupId::FIRST_SHARD))
     }
 
     /// Whether `holds` is true of the meta group, which has the keyspace's routes and users, or of one of its own groups.
@@ -143,10 +148,13 @@ impl RoutedKeyspace {
     /// Refuses to change the members for clients of another keyspace than the default one. All keyspaces share the members,
     /// and a client without a user in one of them may be root in the next.
     fn check_administers(&self) -> Result<(), KeyspaceError> {
-        if self.id == KeyspaceId::DEFAULT {
-            Ok(())
-        } else {
-            Err(AccessError::Denied.into())
+        if !self.is_default {
+            return Err(AccessError::Denied.into());
+        }
+        // A keyspace that a load has replaced has lost its users, and its server is about to go.
+        match self.layer.shard_maps.latest() {
+            Ok(map) if map.state.default_keyspace() == self.id => Ok(()),
+            Ok(_) | Err(_) => Err(KeyspaceError::NoLeader),
         }
     }
 
@@ -265,7 +273,8 @@ impl Maintenance for RoutedKeyspace {
     async fn defragment(&self) -> Result<Header, KeyspaceError> {
         // All keyspaces share the state store, and members give its unused space back by themselves. So the nightly call of
         // one tenant succeeds, and copies nothing of the others.
-        if self.id == KeyspaceId::DEFAULT {
+        if self.is_default {
+            self.check_administers()?;
             self.defragment_engine().await
         } else {
             Ok(self.header())
@@ -285,7 +294,7 @@ impl Maintenance for RoutedKeyspace {
     async fn metrics(&self) -> Option<MetricsPage> {
         let (scraper, shard_map) = (&self.member.scraper, self.layer.shard_maps.current());
         let is_closed = !awaits_upgrade(&shard_map);
-        if is_closed && self.id != KeyspaceId::DEFAULT {
+        if is_closed && !self.is_default {
             return None;
         }
         let page = scraper.text(Arc::clone(&shard_map)).await?;
@@ -295,11 +304,11 @@ impl Maintenance for RoutedKeyspace {
             quota_bytes: self.quota_bytes(on_disk),
             listed_id: self.member.listed_id(),
             is_learner: self.member.is_learner(),
+            first_shard: self.first().unwrap_or(GroupId::META),
         };
         let mut text = etcd_names::beside(&page, &facts);
         // Under the name etcd, scrapers have no other port.
-        let has_had_tenants = shard_map.state.counters.next_keyspace > KeyspaceId::DEFAULT.0 + 1;
-        if is_closed && has_had_tenants && !self.member.self_managed {
+        if is_closed && shard_map.state.has_had_tenants() && !self.member.self_managed {
             let keyspace_of = |group| shard_map.state.shards.get(&group).map(|shard| shard.keyspace);
             text = own_series::of_default(&text, |group| {
                 group == GroupId::META || keyspace_of(group) == Some(self.id)
@@ -368,7 +377,7 @@ impl Auth for RoutedKeyspace {
     /// `app@orders` is the user `app` of `orders`.
     fn user_of<'n>(&self, common_name: &'n str) -> Option<&'n str> {
         // A member serves it before it has the first shard map.
-        if self.id == KeyspaceId::DEFAULT {
+        if self.is_default {
             let user = user_in(KeyspaceId::DEFAULT_NAME, common_name);
             return user.or_else(|| self.has_only_plain_names().then_some(common_name));
         }
@@ -384,7 +393,7 @@ impl Auth for RoutedKeyspace {
     }
 
     fn admits(&self, credential: ClusterCredential) -> bool {
-        if self.id == KeyspaceId::DEFAULT {
+        if self.is_default {
             return true;
         }
         let map = self.layer.shard_maps.current();

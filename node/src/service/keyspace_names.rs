@@ -164,12 +164,8 @@ impl KeyspaceNames for MetaKeyspaceNames {
     fn record_use(&self, name: &str, host: &str) -> Option<Box<dyn Send + Sync>> {
         // During a restore, the clients of tenants that are still to come must not keep them from coming.
         let shard_map = self.shard_maps.current();
-        if shard_map
-            .state
-            .keyspaces
-            .get(&KeyspaceId::DEFAULT)
-            .is_some_and(|default| default.loading)
-        {
+        let default = shard_map.state.keyspace(KeyspaceId::DEFAULT_NAME);
+        if default.is_some_and(|(_, default)| default.loading) {
             return None;
         }
         Some(Box::new(self.undeclared.connect(name, host)?))

@@ -27,9 +27,8 @@ pub(crate) async fn keep(
         let has_quota = shard_maps
             .current()
             .state
-            .keyspaces
-            .get(&KeyspaceId::DEFAULT)
-            .is_some_and(|record| record.quota_bytes.is_some());
+            .keyspace(KeyspaceId::DEFAULT_NAME)
+            .is_some_and(|(_, record)| record.quota_bytes.is_some());
         tokio::time::sleep(if has_quota { INTERVAL } else { FIRST_INTERVAL }).await;
         let leads = status.soft(GroupId::META).is_some_and(|soft| soft.role == Role::Leader);
         let shard_map = shard_maps.current();
@@ -45,7 +44,7 @@ pub(crate) async fn keep(
 
 /// What gives the default keyspace this quota; `None` if it has it, or there is no map yet.
 fn change(state: &MetaState, quota_bytes: u64) -> Option<MetaChange> {
-    let record = state.keyspaces.get(&KeyspaceId::DEFAULT)?;
+    let (_, record) = state.keyspace(KeyspaceId::DEFAULT_NAME)?;
     let spec = KeyspaceSpec {
         quota_bytes: Some(quota_bytes),
         ..spec_of(record)
@@ -142,9 +141,9 @@ mod tests {
         assert_eq!(change(&state, 7), None);
         let members = BTreeMap::from([(MemberId(1), MemberRecord::default())]);
         state.apply(&state.initial_map(&members).unwrap());
-        let before = state.keyspaces[&KeyspaceId::DEFAULT].clone();
+        let before = state.keyspaces[&KeyspaceId::FIRST].clone();
         state.apply(&change(&state, 7).unwrap());
-        let mut after = state.keyspaces[&KeyspaceId::DEFAULT].clone();
+        let mut after = state.keyspaces[&KeyspaceId::FIRST].clone();
         assert_eq!(after.quota_bytes.take(), Some(7));
         assert_eq!(after, before);
         assert_eq!(change(&state, 7), None);

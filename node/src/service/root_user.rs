@@ -3,8 +3,9 @@
 //! Until the cluster has the user, this member serves no client of the default keyspace. So a new cluster is never open, not even one that
 //! takes the place of another whose volumes are lost.
 
-use crate::service::keyspace::RoutedKeyspace;
+use crate::client::servers::DefaultKeyspace;
 use crate::service::local_member::LocalMember;
+use althing_api::keyspace::Keyspace;
 use althing_api::{LoginSettings, PASSWORD_BYTES_MAX, RootUser};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -55,7 +56,7 @@ impl RootPassword {
     }
 
     /// Gives the user the password that the file has now.
-    async fn give(&mut self, keyspace: &RoutedKeyspace) -> Result<(), String> {
+    async fn give(&mut self, keyspace: &dyn Keyspace) -> Result<(), String> {
         let password = tokio::task::block_in_place(|| read(&self.file))?;
         if self.given.as_ref() != Some(&password) {
             let secured = self.user.secure(keyspace, &password).await;
@@ -66,10 +67,15 @@ impl RootPassword {
     }
 
     /// Has the user keep the password of the file, until the task is aborted. Clients are served from the first success on.
-    pub(crate) async fn keep(mut self, member: Arc<LocalMember>, keyspace: Arc<RoutedKeyspace>) {
+    pub(crate) async fn keep(mut self, member: Arc<LocalMember>, mut default: DefaultKeyspace) {
         let (mut interval, mut told) = (FIRST_INTERVAL, String::new());
         loop {
-            match self.give(&keyspace).await {
+            let keyspace = {
+                let present = default.borrow_and_update();
+                self.given.take_if(|_| present.has_changed());
+                Arc::clone(&present)
+            };
+            match self.give(&*keyspace).await {
                 Ok(()) => {
                     member.awaits_root.store(false, Ordering::Release);
                     interval = LOOK_INTERVAL;

@@ -2,40 +2,12 @@
 //!
 //! Contract: only what is measured gets a name, and what etcd counts for its one Raft group is the sum over those of this member.
 
+use super::sample::Sample;
 use althing_api::is_stream;
-use std::collections::BTreeMap;
+use althing_raft::ids::GroupId;
 
 /// What stands at the end of a page.
 const END: &str = "# EOF\n";
-
-/// One line of a page.
-struct Sample<'a> {
-    name: &'a str,
-    labels: BTreeMap<&'a str, &'a str>,
-    value: f64,
-}
-
-impl<'a> Sample<'a> {
-    fn read(line: &'a str) -> Option<Self> {
-        let (series, value) = line.rsplit_once(' ')?;
-        let (name, labels) = series.split_once('{').unwrap_or((series, ""));
-        // `NAME="VALUE",NAME="VALUE"}`; no value of ours has quotes in it.
-        let mut parts = labels.split('"');
-        let mut read = BTreeMap::new();
-        while let (Some(label), Some(value)) = (parts.next(), parts.next()) {
-            read.insert(label.trim_matches([',', '=']), value);
-        }
-        Some(Self {
-            name,
-            labels: read,
-            value: value.parse().ok()?,
-        })
-    }
-
-    fn label(&self, name: &str) -> &'a str {
-        self.labels.get(name).copied().unwrap_or_default()
-    }
-}
 
 /// Kinds of metrics, by their names in the text.
 const GAUGE: &str = "gauge";
@@ -179,6 +151,8 @@ pub(crate) struct MemberFacts {
     /// Its id in `etcdctl member list`.
     pub(crate) listed_id: u64,
     pub(crate) is_learner: bool,
+    /// That of `default`.
+    pub(crate) first_shard: GroupId,
 }
 
 /// The page with etcd's names behind ours.
@@ -235,12 +209,13 @@ fn etcds(page: &str, facts: &MemberFacts) -> String {
     );
 
     // Where etcd has one group, this is the first shard, or the meta group at a member without a replica of it: as in `etcdctl endpoint status`.
-    let has = |shard| {
+    let has = |shard: &str| {
         samples
             .iter()
             .any(|sample| sample.name == "althing_raft_term" && sample.label("shard") == shard)
     };
-    let first = if has("1") { "1" } else { "0" };
+    let first = facts.first_shard.to_string();
+    let first = if has(&first) { first.as_str() } else { "0" };
     let shown = |sample: &Sample<'_>| (sample.label("shard") == first).then(String::new);
     for (name, kind, ours, help) in [
         (
@@ -459,6 +434,7 @@ althing_grpc_streams_ended_total{method=\"etcdserverpb.Watch/Watch\"} 2
             quota_bytes: 1 << 33,
             listed_id: 0xab,
             is_learner: false,
+            first_shard: GroupId::FIRST_SHARD,
         };
         let both = beside(page, &facts);
         let (ours, end) = (page.strip_suffix(END).unwrap(), both.strip_suffix(END).unwrap());

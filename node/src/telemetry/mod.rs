@@ -10,6 +10,7 @@ pub(crate) mod process;
 pub(crate) mod recent;
 mod recent_entries;
 mod request_observer;
+mod sample;
 mod shard_labels;
 pub(crate) mod timeline;
 mod trace_limits;

@@ -1,5 +1,6 @@
 //! Leaves the series of other tenants out of the metrics that a client port serves. Pure.
 
+use super::sample::Sample;
 use althing_raft::ids::GroupId;
 use althing_shard::map::KeyspaceId;
 
@@ -8,21 +9,14 @@ pub(crate) fn of_default(page: &str, is_own: impl Fn(GroupId) -> bool) -> String
     let is_kept = |line: &&str| {
         // Shards beyond the first few share the label `other`.
         let is_own = |shard: &str| shard.parse().is_ok_and(|id| is_own(GroupId(id)));
-        label(line, "keyspace").is_none_or(|name| name == KeyspaceId::DEFAULT_NAME)
-            && label(line, "shard").is_none_or(is_own)
+        Sample::read(line.trim_end()).is_none_or(|Sample { labels, .. }| {
+            labels
+                .get("keyspace")
+                .is_none_or(|name| *name == KeyspaceId::DEFAULT_NAME)
+                && labels.get("shard").copied().is_none_or(is_own)
+        })
     };
     page.split_inclusive('\n').filter(is_kept).collect()
-}
-
-/// No value of ours has quotes in it.
-fn label<'a>(line: &'a str, name: &str) -> Option<&'a str> {
-    let mut parts = line.split_once('{')?.1.split('"');
-    while let (Some(label), Some(value)) = (parts.next(), parts.next()) {
-        if label.trim_matches([',', '=']) == name {
-            return Some(value);
-        }
-    }
-    None
 }
 
 #[cfg(test)]

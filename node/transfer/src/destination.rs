@@ -1,23 +1,23 @@
-//! Where a restore or an import puts its keys: into a stage, or into the keyspace itself where there can be none.
+//! Where a restore or an import puts its keys: into a stage, which an interrupted command finds again.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use althing_admin::DEFAULT_KEYSPACE;
 use althing_admin::load::OPEN_KEYSPACE;
-use althing_admin::staging::{FreezeRequest, LoadPhase, StageRequest};
-use althing_admin::tenants::TenantList;
+use althing_admin::staging::{LoadPhase, StageRequest};
+use althing_admin::tenants::{TenantList, TenantPhase};
 use althing_backup::target::admin::AdminTarget;
 use althing_backup::target::stage::Stage;
 use althing_backup::work::Clients;
-use althing_backup::{LoginNeed, Revision, Target};
+use althing_backup::{LoginNeed, Revision};
 use serde::de::DeserializeOwned;
 use tracing::warn;
 
 use crate::endpoints::Endpoints;
 use crate::error::TransferError;
 use crate::resume_file::{ResumeFile, ResumedStage};
-use crate::stages::{StageGuard, new_key, open_stage, swap_unsaved};
+use crate::stages::{KEEP_USERS, StageGuard, new_key, open_stage, swap_unsaved};
 
 pub(crate) const LIST_PAUSE: Duration = Duration::from_millis(250);
 
@@ -38,14 +38,46 @@ pub(crate) async fn tenants_for_one(endpoints: &Endpoints) -> Result<TenantList,
             other.name
         )));
     }
+    if is_default {
+        return check_default_replaceable(endpoints, list).await;
+    }
     if list.named(&endpoints.keyspace).is_none() {
-        warn!("there is no keyspace {} yet, so this creates one", endpoints.keyspace);
+        warn!(
+            "there is no keyspace {} yet; a load that succeeds creates it",
+            endpoints.keyspace
+        );
     }
     Ok(list)
 }
 
-pub(crate) fn is_staged(keyspace: &str) -> bool {
-    keyspace != DEFAULT_KEYSPACE
+/// Refuses a load of `default` while members run a release that cannot replace it. Returns the tenants as they are then.
+pub(crate) async fn check_default_replaceable(
+    endpoints: &Endpoints,
+    list: TenantList,
+) -> Result<TenantList, TransferError> {
+    if list.is_closed_by_default() {
+        return Ok(list);
+    }
+    let endpoints = endpoints.of_keyspace(DEFAULT_KEYSPACE);
+    // The level does not rise while `default` waits for its keys, unless a load is staged for it.
+    if list
+        .named(DEFAULT_KEYSPACE)
+        .is_some_and(|default| default.phase == TenantPhase::Loading)
+    {
+        let stage = Stage::new(endpoints.target()?);
+        match open_stage(&stage, &stage_request(&list, DEFAULT_KEYSPACE, None)?).await {
+            Ok(_) => {
+                stage.cancel().await?;
+                return Ok(endpoints.target()?.tenants().await?);
+            }
+            Err(_) if stage.is_refused() => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Err(TransferError::refusal(
+        "the keyspace default is loaded only once all members run 0.2.0 or later; nothing was changed\n  \
+         finish the upgrade, or create the cluster with that version",
+    ))
 }
 
 pub(crate) fn stage_request(
@@ -99,9 +131,10 @@ pub(crate) struct Origin {
     pub(crate) needs_login: bool,
 }
 
-pub(crate) enum Destination {
-    Staged(Rc<Stage>),
-    InPlace(Box<AdminTarget>),
+/// An open stage, and the note by which its load is resumed.
+pub(crate) struct Destination {
+    pub(crate) stage: Rc<Stage>,
+    pub(crate) notes: ResumeFile,
 }
 
 impl Destination {
@@ -111,15 +144,9 @@ impl Destination {
         list: &TenantList,
         stages: &StageGuard<'_>,
         origin: Origin,
-    ) -> Result<(Self, ResumeFile, Option<P>), TransferError> {
-        if !is_staged(&endpoints.keyspace) {
-            let mut target = endpoints.target()?;
-            target.needs_login = origin.needs_login;
-            let (notes, place) = ResumeFile::find(stages.frontend, &mut target, origin.description).await?;
-            return Ok((Self::InPlace(Box::new(target)), notes, place));
-        }
+    ) -> Result<(Self, Option<P>), TransferError> {
         let (mut notes, place) =
-            ResumeFile::find_staged(stages.frontend, &list.cluster, &endpoints.keyspace, origin.description);
+            ResumeFile::find(stages.frontend, &list.cluster, &endpoints.keyspace, origin.description);
         let stage = stages.add(endpoints, origin.is_resumable)?;
         let mut request = stage_request(list, &endpoints.keyspace, origin.uid)?;
         request.needs_login = origin.needs_login;
@@ -132,7 +159,7 @@ impl Destination {
                 }
             })?;
             if load.id == noted.id && load.phase == LoadPhase::Filling {
-                return Ok((Self::Staged(stage), notes, place));
+                return Ok((Self { stage, notes }, place));
             }
             notes.end()?;
             stage.cancel().await?;
@@ -141,31 +168,20 @@ impl Destination {
         let id = open_stage(&stage, &request).await?.id;
         notes.stage = Some(ResumedStage { key: request.key, id });
         notes.witness = Default::default();
-        Ok((Self::Staged(stage), notes, None))
+        Ok((Self { stage, notes }, None))
     }
 
-    pub(crate) fn target(&self) -> &dyn Target {
-        match self {
-            Self::Staged(stage) => &**stage,
-            Self::InPlace(target) => &**target,
-        }
-    }
-
-    /// Lets the finished load serve. A swap may raise its revision, and keeps the users that the keyspace has.
-    pub(crate) async fn serve(
-        &self,
-        keyspace: &str,
-        revision: Revision,
-        clients: Clients,
-    ) -> Result<(Revision, Clients), TransferError> {
-        let Self::Staged(stage) = self else {
-            return Ok((revision, clients));
-        };
-        let freeze = FreezeRequest {
-            keep_users: true,
-            ..FreezeRequest::default()
-        };
-        let revision = swap_unsaved(stage, freeze, keyspace).await?;
-        Ok((revision, if stage.has_logins() { Clients::Users } else { clients }))
+    /// Lets the finished load serve. Returns the revision that it goes on from, and whom it serves with the users that it has kept.
+    pub(crate) async fn serve(&self, keyspace: &str, clients: Clients) -> Result<(Revision, Clients), TransferError> {
+        self.notes.end()?;
+        let revision = swap_unsaved(&self.stage, KEEP_USERS, keyspace).await?;
+        Ok((
+            revision,
+            if self.stage.has_logins() {
+                Clients::Users
+            } else {
+                clients
+            },
+        ))
     }
 }

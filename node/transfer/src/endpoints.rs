@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use althing_admin::DEFAULT_KEYSPACE;
-use althing_admin::KeyspaceRequest;
 use althing_backup::source::etcd::EtcdSource;
 use althing_backup::target::admin::AdminTarget;
 use althing_backup::target::members::Members as Admins;
@@ -249,12 +248,6 @@ impl Endpoints {
         Ok(AdminTarget {
             members: self.admin_ports()?,
             keyspace: self.keyspace.clone(),
-            request: KeyspaceRequest {
-                shards: 1,
-                ..KeyspaceRequest::default()
-            },
-            goes_on: false,
-            needs_login: false,
         })
     }
 }

@@ -5,6 +5,7 @@ mod catch_up;
 mod copy;
 mod from_cluster;
 mod from_etcd;
+mod import;
 mod resolution;
 
 use std::cell::{Cell, OnceCell};
@@ -24,6 +25,7 @@ use serde::{Deserialize, Serialize};
 use tracing::info;
 
 use self::from_cluster::Caller;
+pub use self::import::{ImportRequest, import};
 pub use self::resolution::{SwitchResolution, resolve};
 use crate::destination::LIST_PAUSE;
 use crate::endpoints::Endpoints;
@@ -38,7 +40,7 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often `--switch` asks again for a mover that is silent in its switch, such as after a pause of the target. About a minute.
 const SILENT_POLLS_MAX: u32 = 240;
 
-const IN_DOUBT: &str = "the source may still be stopped: run the migration again, or with --cancel";
+const IN_DOUBT: &str = "the source may still be stopped: run the command again, or `althing migrate` with --cancel";
 
 const SILENT_SOURCE: &str = "waits for the source's members; check --from-admin";
 const FORCED: &str = "the copy was swapped in by hand, so the migration is finished: the source drops its keys";
@@ -76,6 +78,7 @@ pub enum MigrationSource {
 }
 
 /// How a tenant is moved.
+#[derive(Default)]
 pub struct MigrationRequest {
     /// Its port at the target; `None`: the one that it has.
     pub port: Option<u16>,
@@ -95,8 +98,10 @@ struct Migration<'a> {
     caller: Caller,
     endpoints: Endpoints,
     target: AdminTarget,
-    /// The load of this run.
+    /// The load that a failure of this run ends.
     load: Cell<Option<u32>>,
+    /// The keyspace that has served under the name, without keys, before this run.
+    replaced: Cell<Option<u32>>,
     lease_keeper: OnceCell<LeaseKeeper>,
 }
 
@@ -154,6 +159,7 @@ pub async fn run(
     target: Endpoints,
     frontend: &dyn Frontend,
 ) -> Result<TransferReport, TransferError> {
+    moved_keyspace(&target)?;
     let migration = Migration::new(request, target, frontend, Caller::Person)?;
     let source = source.of_keyspace(&migration.endpoints.keyspace)?;
     if matches!(&source, MigrationSource::Etcd(etcd) if !etcd.fence && !etcd.clients_stopped) {
@@ -161,26 +167,8 @@ pub async fn run(
             "the source is an etcd, and {UNSTOPPED}"
         )));
     }
-    let mut failure = match run_interruptibly(frontend, Box::pin(migration.migrate(&source))).await {
-        Ok(report) => return Ok(report),
-        Err(failure) => failure,
-    };
-    if let Some(id) = migration.load.get() {
-        failure.add_line(&match migration.undo(&source, id).await {
-            Some(Settlement::Switched | Settlement::Forced) => {
-                "the switch was complete by then: the target serves".to_owned()
-            }
-            Some(left) => format!(
-                "this run has switched nothing, and {}",
-                migration.describe(left, &source).await
-            ),
-            None if migration.renews_leases() => {
-                format!("{IN_DOUBT}; until then the tenant's leases can expire, with their keys")
-            }
-            None => format!("if the switch had begun, {IN_DOUBT}"),
-        });
-    }
-    Err(failure)
+    let ended = run_interruptibly(frontend, Box::pin(migration.migrate(&source))).await;
+    migration.conclude(&source, ended).await
 }
 
 impl<'a> Migration<'a> {
@@ -191,13 +179,15 @@ impl<'a> Migration<'a> {
         frontend: &'a dyn Frontend,
         person: Caller,
     ) -> Result<Self, TransferError> {
+        endpoints.check_loadable()?;
         Ok(Self {
             request,
             frontend,
             caller: if request.order.is_some() { Caller::Job } else { person },
-            target: moved_keyspace(&endpoints)?,
+            target: endpoints.target()?,
             endpoints,
             load: Cell::default(),
+            replaced: Cell::default(),
             lease_keeper: OnceCell::new(),
         })
     }
@@ -241,8 +231,30 @@ impl<'a> Migration<'a> {
         }
         match source {
             MigrationSource::Cluster(from) => self.move_tenant(from).await,
-            MigrationSource::Etcd(from) => self.import(from).await,
+            MigrationSource::Etcd(from) => self.move_from_etcd(from).await,
         }
+    }
+
+    /// After a failure, undoes what has not switched, and adds what has become of both ends.
+    async fn conclude<T>(&self, source: &MigrationSource, ended: Result<T, TransferError>) -> Result<T, TransferError> {
+        let (mut failure, id) = match (ended, self.load.get()) {
+            (Err(failure), Some(id)) => (failure, id),
+            (ended, _) => return ended,
+        };
+        failure.add_line(&match self.undo(source, id).await {
+            Some(Settlement::Switched | Settlement::Forced) => {
+                "the switch was complete by then: the target serves".to_owned()
+            }
+            Some(left) => format!(
+                "this run has switched nothing, and {}",
+                self.describe(left, source).await
+            ),
+            None if self.renews_leases() => {
+                format!("{IN_DOUBT}; until then the tenant's leases can expire, with their keys")
+            }
+            None => format!("if the switch had begun, {IN_DOUBT}"),
+        });
+        Err(failure)
     }
 
     fn renews_leases(&self) -> bool {
@@ -307,7 +319,9 @@ impl<'a> Migration<'a> {
             _ if matches!(told, Some(DepartureAction::Confirm(_))) && id.is_none() => Settlement::Switched,
             Some(tenant) if Some(tenant.keyspace_id) == id => Settlement::Switched,
             None if matches!(told, Some(DepartureAction::Thaw(_))) => Settlement::Thawed,
-            Some(tenant) if tenant.phase == TenantPhase::Live => Settlement::Serving,
+            Some(tenant) if tenant.phase == TenantPhase::Live && Some(tenant.keyspace_id) != self.replaced.get() => {
+                Settlement::Serving
+            }
             Some(tenant) if tenant.phase == TenantPhase::Loading => Settlement::Closed,
             Some(_) | None => Settlement::Absent,
         })

@@ -6,7 +6,6 @@ mod rollback;
 
 use althing_admin::tenants::{TenantList, TenantPhase};
 use althing_admin::transfer::TransferReport;
-use althing_backup::LoginNeed;
 use althing_backup::catalog::Point;
 use althing_backup::format::Key;
 use althing_backup::owners::Folder;
@@ -22,7 +21,6 @@ use crate::endpoints::Endpoints;
 use crate::error::TransferError;
 use crate::frontend::Frontend;
 use crate::location::BackupLocation;
-use crate::resume_file::ResumeFile;
 use crate::stages::StageGuard;
 
 /// What to restore.
@@ -131,60 +129,44 @@ impl RestoreRun<'_> {
             owns_prefix: request.owns_prefix,
             ..RestoreOptions::default()
         };
-        let is_staged = destination::is_staged(keyspace);
-        let (found, need) = match reader.find(point, options).await {
-            // Its first run was checked, and its note chooses the backups.
-            Err(_) if !is_staged && ResumeFile::exists(self.stages.frontend, &list.cluster, keyspace) => {
-                (String::new(), LoginNeed::Open)
-            }
-            found => found?,
-        };
+        let (found, need) = reader.find(point, options).await?;
         let mut origin = Origin {
             description: format!(
-                "the backups {:?} in {}, keys {:?}",
+                "the backups {:?} in {}, keys {:?}, {point:?} of {found}",
                 folder.name(),
                 request.location.url,
                 request.prefix
             ),
-            uid: None,
+            uid: folders::restored_uid(folder, &found, list, keyspace).filter(|_| request.prefix.is_empty()),
             is_resumable: true,
             needs_login: destination::check_login(&endpoints.target()?, need, request.no_login_needed).await?,
         };
-        if is_staged {
-            options.history = Some(&found);
-            origin.description += &format!(", {point:?} of {found}");
-            origin.uid = folders::restored_uid(folder, &found, list, keyspace).filter(|_| request.prefix.is_empty());
-            // With its UID, the credentials of a tenant that this cluster has purged would open the name's next one.
-            let successor = list
-                .named(keyspace)
-                .filter(|tenant| tenant.phase != TenantPhase::Loading);
-            if let Some(successor) = successor.filter(|_| request.tenant.is_none() && found == list.cluster)
-                && let Some(purged) = origin.uid.take()
-            {
-                warn!(
-                    "copies the keys of the purged tenant {purged} into tenant {}",
-                    successor.uid
-                );
-            }
+        (options.history, options.skips_history) = (Some(found.as_str()), true);
+        // With its UID, the credentials of a tenant that this cluster has purged would open the name's next one.
+        let successor = list
+            .named(keyspace)
+            .filter(|tenant| tenant.phase != TenantPhase::Loading);
+        if let Some(successor) = successor.filter(|_| request.tenant.is_none() && found == list.cluster)
+            && let Some(purged) = origin.uid.take()
+        {
+            warn!(
+                "copies the keys of the purged tenant {purged} into tenant {}",
+                successor.uid
+            );
         }
-        let (destination, notes, mut place) = Destination::open::<Place>(endpoints, list, self.stages, origin).await?;
-        if let Some(place) = &mut place {
+        let (destination, place) = Destination::open::<Place>(endpoints, list, self.stages, origin).await?;
+        if let Some(place) = &place {
             info!(
                 "goes on with the interrupted restore of revision {} into {keyspace}",
                 place.through
             );
-            // A stage needs them again after the freeze.
-            place.users &= matches!(destination, Destination::InPlace(_));
         }
-        options.skips_history = notes.skips_history;
         let reader = Restoration {
-            note: &|place| notes.write(place),
+            note: &|place| destination.notes.write(place),
             ..reader
         };
-        let (mut restored, history) = reader.run(point, place, destination.target(), options).await?;
-        notes.end()?;
-        (restored.revision, restored.clients) =
-            destination.serve(keyspace, restored.revision, restored.clients).await?;
+        let (mut restored, history) = reader.run(point, place, &*destination.stage, options).await?;
+        (restored.revision, restored.clients) = destination.serve(keyspace, restored.clients).await?;
         Ok(report(endpoints, folder.name(), &restored, history))
     }
 }

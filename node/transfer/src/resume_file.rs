@@ -4,7 +4,6 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use althing_backup::target::admin::AdminTarget;
 use althing_backup::work::witness::Witness;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -21,9 +20,6 @@ const EVERY: Duration = Duration::from_secs(1);
 struct Note<P> {
     from: String,
     place: P,
-    /// Earlier releases do not, and their loads must be resumed in the same way.
-    #[serde(default)]
-    skips_history: bool,
     stage: Option<ResumedStage>,
     witness: Option<Witness>,
 }
@@ -40,26 +36,8 @@ pub(crate) struct ResumeFile {
     from: String,
     /// When the last note was written, and whether it had a witness.
     written: Mutex<Option<(Instant, bool)>>,
-    pub(crate) skips_history: bool,
     pub(crate) stage: Option<ResumedStage>,
     pub(crate) witness: Mutex<Option<Witness>>,
-}
-
-fn path(frontend: &dyn Frontend, cluster: &str, keyspace: &str) -> PathBuf {
-    frontend.resume_folder().join(format!("{cluster}-{keyspace}.json"))
-}
-
-fn read<P: DeserializeOwned>(path: &Path) -> Result<Option<Note<P>>, TransferError> {
-    match std::fs::read(path) {
-        Ok(note) => serde_json::from_slice(&note).map(Some).map_err(|error| {
-            TransferError::new(format!(
-                "{} is damaged: {error}\n  move it away, and drop the keyspace of the interrupted load",
-                path.display()
-            ))
-        }),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(TransferError::file("read", path)(error)),
-    }
 }
 
 fn replace<P: Serialize>(path: &Path, note: &Note<P>) -> std::io::Result<()> {
@@ -72,72 +50,31 @@ fn replace<P: Serialize>(path: &Path, note: &Note<P>) -> std::io::Result<()> {
     Ok(())
 }
 
-fn remove(path: &Path) -> Result<(), TransferError> {
-    match std::fs::remove_file(path) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(TransferError::file("remove", path)(error)),
-        Ok(()) | Err(_) => Ok(()),
-    }
-}
-
 impl ResumeFile {
-    fn new<P>(path: PathBuf, from: String, note: Option<Note<P>>) -> (ResumeFile, Option<P>) {
-        let (place, skips_history, stage, witness) = note.map_or((None, true, None, None), |note| {
-            (Some(note.place), note.skips_history, note.stage, note.witness)
-        });
-        (
-            ResumeFile {
-                path,
-                from,
-                written: Mutex::new(None),
-                skips_history,
-                stage,
-                witness: Mutex::new(witness),
-            },
-            place,
-        )
-    }
-
-    /// Whether a load in place has left a note.
-    pub(crate) fn exists(frontend: &dyn Frontend, cluster: &str, keyspace: &str) -> bool {
-        path(frontend, cluster, keyspace).exists()
-    }
-
-    /// As [`ResumeFile::find`], for a staged load. That begins again if the note is damaged, or about other keys.
-    pub(crate) fn find_staged<P: DeserializeOwned>(
+    /// Finds out how far an interrupted load of the keyspace is. It begins again if the note is damaged, or is not about the keys `from`.
+    pub(crate) fn find<P: DeserializeOwned>(
         frontend: &dyn Frontend,
         cluster: &str,
         keyspace: &str,
         from: String,
-    ) -> (ResumeFile, Option<P>) {
-        let path = path(frontend, cluster, keyspace).with_extension("staged.json");
-        let note = read::<P>(&path).ok().flatten().filter(|note| note.from == from);
-        ResumeFile::new(path, from, note)
-    }
-
-    /// Finds out how far an interrupted load of the keyspace is. `from` says where the keys come from: another place has
-    /// other keys, and those that are loaded would stay.
-    pub(crate) async fn find<P: DeserializeOwned>(
-        frontend: &dyn Frontend,
-        target: &mut AdminTarget,
-        from: String,
-    ) -> Result<(ResumeFile, Option<P>), TransferError> {
-        let path = path(frontend, &target.cluster().await?, &target.keyspace);
-        let is_loading = target.status().await?.is_some_and(|status| status.loading);
-        let note: Option<Note<P>> = if is_loading {
-            read(&path)?
-        } else {
-            // They are about a keyspace that was loaded or dropped since then.
-            remove(&path)?;
-            None
+    ) -> (Self, Option<P>) {
+        let path = frontend
+            .resume_folder()
+            .join(format!("{cluster}-{keyspace}.staged.json"));
+        let note = std::fs::read(&path)
+            .ok()
+            .and_then(|note| serde_json::from_slice::<Note<P>>(&note).ok());
+        let note = note.filter(|note| note.from == from);
+        let (place, stage, witness) =
+            note.map_or((None, None, None), |note| (Some(note.place), note.stage, note.witness));
+        let file = Self {
+            path,
+            from,
+            written: Mutex::new(None),
+            stage,
+            witness: Mutex::new(witness),
         };
-        if let Some(note) = note.as_ref().filter(|note| note.from != from) {
-            return Err(TransferError::new(format!(
-                "keyspace {} is partly loaded from {}\n  go on with that, or load another one (--keyspace NAME)",
-                target.keyspace, note.from
-            )));
-        }
-        target.goes_on = note.is_some();
-        Ok(ResumeFile::new(path, from, note))
+        (file, place)
     }
 
     /// Notes a place, if the last note is old enough or lacks the witness.
@@ -151,7 +88,6 @@ impl ResumeFile {
         let note = Note {
             from: self.from.clone(),
             place,
-            skips_history: self.skips_history,
             stage: self.stage.clone(),
             witness,
         };
@@ -165,6 +101,9 @@ impl ResumeFile {
 
     /// Forgets a load that has ended.
     pub(crate) fn end(&self) -> Result<(), TransferError> {
-        remove(&self.path)
+        match std::fs::remove_file(&self.path) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(TransferError::file("remove", &self.path)(error)),
+            Ok(()) | Err(_) => Ok(()),
+        }
     }
 }

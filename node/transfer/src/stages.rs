@@ -19,6 +19,11 @@ const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a keyspace is frozen before its load gives up. A freeze ends early only with a very slow storage or a new leader.
 pub(crate) const FREEZES_MAX: u32 = 3;
 
+pub(crate) const KEEP_USERS: FreezeRequest = FreezeRequest {
+    keep_users: true,
+    force: false,
+};
+
 struct Entry {
     stage: Rc<Stage>,
     is_resumable: bool,
@@ -107,6 +112,11 @@ impl<'a> StageGuard<'a> {
         Err(failure)
     }
 
+    /// Leaves the end of a keyspace's load to the caller.
+    pub(crate) fn disown(&self, keyspace: &str) {
+        self.entries.borrow_mut().remove(keyspace);
+    }
+
     /// Cancels the load of one keyspace, unless it is swapped in.
     pub(crate) async fn release(&self, keyspace: &str) {
         let entry = self.entries.borrow_mut().remove(keyspace);
@@ -138,7 +148,7 @@ impl Entry {
         Some(if phase == LoadPhase::Swapped {
             format!("the load was complete by then: {keyspace} serves the loaded keys")
         } else {
-            format!("the load is cancelled, and {keyspace} keeps its keys")
+            format!("the load is cancelled, and {keyspace} is as it was")
         })
     }
 }

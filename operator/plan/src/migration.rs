@@ -128,7 +128,7 @@ impl MigrationPlan {
             } else {
                 ConditionStatus::False
             },
-            reason: reason.to_string(),
+            reason: *reason,
             message: message.clone(),
         }))
     }

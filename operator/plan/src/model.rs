@@ -128,6 +128,8 @@ pub struct Trial {
 pub struct Group {
     /// Its name for people, such as "shard 7 of keyspace orders".
     pub name: String,
+    /// Whether it is a shard of the keyspace `default`.
+    pub has_default_keys: bool,
     /// The leader, if it has a quorum.
     pub leader: Option<MemberId>,
     /// The voters, as the leader reports them, or else the replica with the newest configuration.

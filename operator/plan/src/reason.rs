@@ -8,6 +8,8 @@ macro_rules! reasons {
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
         pub enum Reason {
             $(#[doc = concat!("`", stringify!($name), "`")] $name,)+
+            /// A step of a cluster's plan is under way. It has [its word](crate::model::Step::word).
+            Step(&'static str),
         }
 
         impl Reason {
@@ -16,6 +18,7 @@ macro_rules! reasons {
             pub const fn word(self) -> &'static str {
                 match self {
                     $(Self::$name => stringify!($name),)+
+                    Self::Step(word) => word,
                 }
             }
         }

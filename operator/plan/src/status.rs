@@ -28,7 +28,7 @@ pub fn conditions(old: &[Condition], states: &[ConditionState], generation: Opti
             Condition {
                 type_: kind.to_owned(),
                 status: status.to_owned(),
-                reason: state.reason.clone(),
+                reason: state.reason.to_string(),
                 message,
                 observed_generation: generation,
                 last_transition_time: since.clone(),
@@ -153,7 +153,7 @@ mod tests {
         ConditionState {
             kind: ConditionKind::Ready,
             status,
-            reason: "R".into(),
+            reason: Reason::AsDeclared,
             message: message.into(),
         }
     }

@@ -334,7 +334,7 @@ fn a_month_has_a_backup_a_day_a_test_a_week_and_always_a_follower() {
     let (first, _) = world.begun[0];
     assert_eq!(first, Work::Backup, "there is nothing to follow or to test before it");
     let plan = world.turn();
-    assert_eq!(plan.conditions[0].reason, "BackedUp");
+    assert_eq!(plan.conditions[0].reason.word(), "BackedUp");
     assert!(plan.last_backup.is_some() && plan.last_test.is_some());
     assert!(
         plan.next
@@ -349,13 +349,13 @@ fn what_fails_is_told_and_tried_again_now_and_then() {
     world.broken = true;
     let plan = world.turn();
     assert_eq!(
-        (plan.conditions[0].status, plan.conditions[2].reason.as_str()),
+        (plan.conditions[0].status, plan.conditions[2].reason.word()),
         (ConditionStatus::False, "FollowFailed")
     );
     world.pass(DAY);
     let plan = world.turn();
     assert_eq!(
-        (plan.conditions[2].status, plan.conditions[2].reason.as_str()),
+        (plan.conditions[2].status, plan.conditions[2].reason.word()),
         (ConditionStatus::True, "BackupFailed")
     );
     assert!(plan.last_backup.is_some(), "the last good one is not forgotten");
@@ -395,7 +395,7 @@ fn nothing_begins_for_a_cluster_that_cannot_answer_or_while_it_is_paused() {
         };
         assert_eq!(plan.steps, [forgotten]);
         assert_eq!(
-            (plan.conditions[0].status, plan.conditions[0].reason.as_str()),
+            (plan.conditions[0].status, plan.conditions[0].reason.word()),
             (status, reason)
         );
     }
@@ -449,10 +449,7 @@ fn a_backup_of_another_place_is_none_of_the_declared_one() {
         [ScheduleStep::Begin(Work::Backup)],
         "a test would find nothing there"
     );
-    assert_eq!(
-        (plan.conditions[0].reason.as_str(), plan.last_backup),
-        ("NoBackup", None)
-    );
+    assert_eq!((plan.conditions[0].reason.word(), plan.last_backup), ("NoBackup", None));
 }
 
 #[test]

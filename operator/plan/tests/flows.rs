@@ -308,7 +308,7 @@ fn a_cluster_that_lost_every_volume_is_never_bootstrapped_again() {
         .find(|condition| condition.kind == ConditionKind::QuorumHealthy)
         .expect("always assessed");
     assert_eq!(
-        (quorum.status, quorum.reason.as_str()),
+        (quorum.status, quorum.reason.word()),
         (ConditionStatus::False, "DataLost")
     );
 }

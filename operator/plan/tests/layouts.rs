@@ -95,6 +95,7 @@ fn seen(mut keyspaces: Vec<KeyspaceStatus>, operations: Vec<OperationStatus>) ->
         bytes: 0,
     };
     LayoutObserved {
+        tenant: althing_admin::tenant_status::TenantStatus::default(),
         cluster: Some(ClusterSeen {
             bootstrapped: true,
             paused: false,
@@ -150,9 +151,7 @@ fn step(plan: &LayoutPlan) -> String {
 
 fn told(desired: &ValidatedLayout, observed: &LayoutObserved, refused: Option<&Obstacle>, expected: &Expect) {
     let planned = plan(desired, observed);
-    expected.assert_eq(&lines(
-        &assess(desired, observed, &Conditions::default(), &planned, refused).conditions,
-    ));
+    expected.assert_eq(&lines(&assess(desired, observed, &planned, refused).conditions));
 }
 
 #[test]
@@ -337,11 +336,11 @@ fn a_keyspace_that_is_being_loaded_is_not_ready_and_needs_no_step() {
     let observed = seen(vec![present], vec![]);
     let planned = plan(&desired, &observed);
     assert_eq!(step(&planned), "nothing");
-    let judged = assess(&desired, &observed, &Conditions::default(), &planned, None);
+    let judged = assess(&desired, &observed, &planned, None);
     let said: Vec<_> = judged
         .conditions
         .iter()
-        .map(|condition| (condition.status, condition.reason.as_str()))
+        .map(|condition| (condition.status, condition.reason.word()))
         .collect();
     assert_eq!(
         said,
@@ -362,16 +361,10 @@ fn the_layout_of_a_stopped_cluster_is_as_declared() {
         stopped: true,
         ..cluster
     });
-    let judged = assess(
-        &desired,
-        &observed,
-        &Conditions::default(),
-        &plan(&desired, &observed),
-        None,
-    );
+    let judged = assess(&desired, &observed, &plan(&desired, &observed), None);
     let ready = &judged.conditions[0];
     assert_eq!(
-        (ready.status, ready.reason.as_str()),
+        (ready.status, ready.reason.word()),
         (ConditionStatus::True, "Hibernating")
     );
 }
@@ -606,14 +599,7 @@ fn more_replicas_than_members_are_not_as_declared() {
 fn shards_that_no_leader_reports_do_not_serve_as_far_as_is_known() {
     let desired = layout(json!({}));
     let observed = seen(vec![keyspace(1, vec![shard(4, "", "")])], vec![]);
-    let table = assess(
-        &desired,
-        &observed,
-        &Conditions::default(),
-        &plan(&desired, &observed),
-        None,
-    )
-    .table;
+    let table = assess(&desired, &observed, &plan(&desired, &observed), None).table;
     let before = table.expect("a table").shards;
     let after = unheard(&before);
     assert_eq!(
@@ -639,14 +625,7 @@ fn a_quota_whose_forecast_varies_around_a_day_changes_the_status_once() {
                 told_hours: told,
                 ..seen(vec![filling(minutes)], vec![])
             };
-            let conditions = assess(
-                &desired,
-                &observed,
-                &Conditions::default(),
-                &plan(&desired, &observed),
-                None,
-            )
-            .conditions;
+            let conditions = assess(&desired, &observed, &plan(&desired, &observed), None).conditions;
             let tells = conditions
                 .iter()
                 .any(|one| one.message.contains("within about 24 hours"));
@@ -678,13 +657,7 @@ fn sizes_that_vary_around_a_limit_and_a_lag_that_is_noise_change_the_status_once
             ..keyspace(1, vec![busy])
         };
         let observed = seen(vec![present], vec![]);
-        let assessment = assess(
-            &desired,
-            &observed,
-            &Conditions::default(),
-            &plan(&desired, &observed),
-            None,
-        );
+        let assessment = assess(&desired, &observed, &plan(&desired, &observed), None);
         let new = status::layout(&told, &assessment, None, None, &Time(Timestamp::UNIX_EPOCH));
         writes += usize::from(new != told);
         told = new;
@@ -700,15 +673,9 @@ fn the_table_has_a_row_for_each_shard_with_names() {
     shards[0].operation = Some(5);
     shards[1].lag = Some(100_000);
     let observed = seen(vec![keyspace(3, shards)], vec![split()]);
-    let table = assess(
-        &three,
-        &observed,
-        &Conditions::default(),
-        &plan(&three, &observed),
-        None,
-    )
-    .table
-    .expect("a table");
+    let table = assess(&three, &observed, &plan(&three, &observed), None)
+        .table
+        .expect("a table");
     let rows: Vec<String> = table
         .shards
         .iter()
@@ -745,7 +712,7 @@ fn of_a_thousand_shards_those_that_need_attention_are_listed() {
         shards[lost].leader = None;
     }
     let observed = seen(vec![keyspace(1000, shards)], vec![]);
-    let table = assess(&many, &observed, &Conditions::default(), &plan(&many, &observed), None)
+    let table = assess(&many, &observed, &plan(&many, &observed), None)
         .table
         .expect("a table");
     assert_eq!(table.shards.len(), ShardLayoutStatus::MAX_SHARDS);
@@ -759,24 +726,11 @@ fn a_layout_without_the_keyspace_shows_nothing_of_it() {
     let desired = layout(json!({}));
     let mut observed = seen(vec![keyspace(1, vec![shard(4, "", "")])], vec![]);
     observed.claims.push(elder());
-    let table = assess(
-        &desired,
-        &observed,
-        &Conditions::default(),
-        &plan(&desired, &observed),
-        None,
-    )
-    .table;
+    let table = assess(&desired, &observed, &plan(&desired, &observed), None).table;
     assert_eq!(table.map(|table| table.shards.len()), Some(0));
     observed.layout = Seen::NoLeader;
     observed.claims.truncate(1);
-    let unseen = assess(
-        &desired,
-        &observed,
-        &Conditions::default(),
-        &plan(&desired, &observed),
-        None,
-    );
+    let unseen = assess(&desired, &observed, &plan(&desired, &observed), None);
     assert_eq!(unseen.table, None, "what was known stays");
 }
 
@@ -797,10 +751,7 @@ fn a_layout_is_ready_while_its_shards_change_between_their_bounds() {
             let desired = layout(json!({"minShards": min, "maxShards": 8}));
             let planned = plan(&desired, &observed);
             assert_eq!(planned.steps.is_empty(), ready);
-            assert_eq!(
-                assess(&desired, &observed, &Conditions::default(), &planned, None).is_ready(),
-                ready
-            );
+            assert_eq!(assess(&desired, &observed, &planned, None).is_ready(), ready);
         }
     }
 }
@@ -833,24 +784,30 @@ fn conditions_decide_what_a_layout_reports() {
             full: [OverQuota, OverMemoryShare].contains(&condition),
             ..keyspace(1, vec![shard(4, "", "")])
         };
-        let mut listed = Conditions::default();
-        listed.keyspaces.insert("audit".into(), vec![condition]);
         // A replica moves meanwhile.
         let moving = OperationStatus {
             kind: OperationKind::Move,
             ..split()
         };
-        let observed = seen(vec![present], vec![moving]);
-        let judged = assess(&layout(json!({})), &observed, &listed, &LayoutPlan::default(), None);
+        let mut observed = seen(vec![present], vec![moving]);
+        observed.tenant.conditions = vec![condition];
+        let judged = assess(&layout(json!({})), &observed, &LayoutPlan::default(), None);
         let ready = &judged.conditions[0];
         assert_eq!(
-            (ready.reason.as_str(), ready.message.contains("spec.quota")),
+            (ready.reason.word(), ready.message.contains("spec.quota")),
             (reason, advises_quota)
         );
         let Seen::Layout(map) = &observed.layout else {
             unreachable!()
         };
-        let each = availability(map, &listed, |_| true);
+        let each = availability(
+            map,
+            &Conditions {
+                keyspaces: [("audit".into(), vec![condition])].into(),
+                ..Conditions::default()
+            },
+            |_| true,
+        );
         assert_eq!(
             (each.get("audit").copied(), each["default"]),
             (available, true),

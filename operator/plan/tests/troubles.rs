@@ -13,7 +13,7 @@ fn condition(world: &mut World, kind: ConditionKind) -> (ConditionStatus, String
     let judged = assess(&world.desired, &observed, &plan(&world.desired, &observed));
     let found = judged.conditions.into_iter().find(|condition| condition.kind == kind);
     let found = found.expect("every condition is always there");
-    (found.status, found.reason, found.message)
+    (found.status, found.reason.to_string(), found.message)
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn without_a_quorum_in_a_shard_no_data_are_thrown_away() {
     assert!(planned.waits.iter().any(|wait| wait.reason == Reason::ShardAtRisk));
     let judged = assess(&world.desired, &observed, &planned);
     let ready = &judged.conditions[0];
-    assert_eq!(ready.reason, "QuorumLost");
+    assert_eq!(ready.reason.word(), "QuorumLost");
     assert!(ready.message.contains("x-2 has a copy: keep its pod"), "{ready:?}");
 }
 
@@ -254,7 +254,7 @@ fn quotas_that_exceed_a_volume_together_are_a_warning() {
     let of_kind = |kind| judged.conditions.iter().find(|state| state.kind == kind).unwrap();
     let space = of_kind(ConditionKind::EnoughSpace);
     assert_eq!(
-        (space.status, space.reason.as_str()),
+        (space.status, space.reason.word()),
         (ConditionStatus::False, "QuotasOvercommitted")
     );
     assert!(
@@ -282,7 +282,7 @@ fn a_suspended_shard_and_a_member_that_steps_back_are_told_and_nothing_is_replac
             .iter()
             .find(|one| one.kind == ConditionKind::Degraded)
             .unwrap();
-        assert_eq!((degraded.reason.as_str(), plan.steps.len()), (reason, 0));
+        assert_eq!((degraded.reason.word(), plan.steps.len()), (reason, 0));
     }
 }
 
@@ -327,7 +327,7 @@ fn one_condition_of_a_member_hides_no_other() {
             .find(|state| state.kind == kind)
             .unwrap()
             .reason
-            .as_str()
+            .word()
     };
     assert_eq!(
         [ConditionKind::Degraded, ConditionKind::EnoughSpace].map(reason),

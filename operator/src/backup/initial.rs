@@ -1,17 +1,15 @@
 //! `spec.restoreFrom`: a cluster or keyspace is created closed, and has a `RaftRestore` for as long as it is.
 //!
 //! The shard map alone says whether a restore is due. So the field changes nothing that serves, and may stay in the manifest.
-//!
-//! A layout that was declared before its cluster's restore ended never gets an empty keyspace. If that restore has not filled it, it has
-//! a restore of its own from the same backups, which succeeds or says why not.
 
 use std::time::Duration;
 
 use althing_crds::names::{ANNOTATION_TENANT, DEFAULT_KEYSPACE};
 use althing_crds::{BackupCluster, RaftCluster, RaftRestore, RaftRestoreSpec, RestoreSource, ShardLayout};
 use althing_plan::Reason;
-use althing_plan::backup::run::{COMPLETE, is_loading};
-use althing_plan::layout::{LayoutPlan, LayoutStep, Obstacle, Seen};
+use althing_plan::backup::run::COMPLETE;
+use althing_plan::layout::Obstacle;
+use althing_plan::layout::loads::{KeyspaceRestore, PendingLoads};
 use althing_plan::model::Held;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, PostParams};
@@ -205,81 +203,50 @@ async fn cluster_restore(
     }))
 }
 
-fn held(message: String) -> LayoutPlan {
-    LayoutPlan {
-        steps: Vec::new(),
-        obstacle: Some(restoring(message)),
-    }
-}
-
-/// Changes a layout's plan so that its keyspace is never created empty and open while a backup is due for it.
-pub(crate) async fn restore_layout(
+/// The restores that concern a layout whose keyspace does not serve. `has_closed_keyspace`: that one or `default` waits for its keys.
+pub(crate) async fn pending_restores(
     context: &Context,
     layout: &ShardLayout,
-    cluster: Option<&RaftCluster>,
-    seen: &Seen,
-    mut plan: LayoutPlan,
-) -> LayoutPlan {
-    let (Some(cluster), Seen::Layout(map), None, None) =
-        (cluster, seen, &plan.obstacle, &layout.metadata.deletion_timestamp)
-    else {
-        return plan;
-    };
-    let keyspace = &layout.spec.keyspace;
-    let present = map.keyspaces.iter().find(|present| present.name == *keyspace);
-    if present.is_some_and(|present| !present.loading) {
-        return plan;
-    }
-    let (is_declared, is_waiting) = (
-        cluster.spec.restore_from.is_some(),
-        is_loading(&map.keyspaces, DEFAULT_KEYSPACE),
-    );
-    let of_cluster = if is_declared || is_waiting || present.is_some() {
-        match cluster_restore(context, cluster, layout).await {
-            Ok(found) => found,
-            Err(error) => return held(error.to_string()),
-        }
+    cluster: &RaftCluster,
+    has_closed_keyspace: bool,
+) -> Result<PendingLoads, Error> {
+    let cluster_declares_restore = cluster.spec.restore_from.is_some();
+    // Otherwise there is none, and a thousand new layouts need not ask.
+    let of_cluster = if cluster_declares_restore || has_closed_keyspace {
+        cluster_restore(context, cluster, layout).await?
     } else {
         None
     };
-    if is_waiting && (is_declared || of_cluster.is_some()) {
-        return held(format!(
-            "RaftCluster {} is being restored: see its conditions",
-            cluster.name_any()
-        ));
-    }
-    let (source, remedy) = match (&layout.spec.restore_from, of_cluster) {
-        (Some(source), _) => (source.clone(), CORRECT_SOURCE),
-        (None, Some(RaftRestore { spec, status, .. })) => {
-            let source = RestoreSource {
-                storage: spec.storage,
-                saved_keyspace: None,
-                time: spec.time,
-                history: status.and_then(|status| status.history),
-                no_login_needed: spec.no_login_needed,
-                pod_template: spec.pod_template,
-            };
-            (source, NOT_RESTORED)
-        }
-        (None, None) => return plan,
+    Ok(PendingLoads {
+        cluster_declares_restore,
+        cluster_restore: of_cluster.map(|RaftRestore { spec, status, .. }| RestoreSource {
+            storage: spec.storage,
+            saved_keyspace: None,
+            time: spec.time,
+            history: status.and_then(|status| status.history),
+            no_login_needed: spec.no_login_needed,
+            pod_template: spec.pod_template,
+        }),
+        awaits_import: false,
+    })
+}
+
+/// Sees to it that a layout has its restore, and says how far that is.
+pub(crate) async fn restore_layout(
+    context: &Context,
+    layout: &ShardLayout,
+    cluster: &RaftCluster,
+    restore: KeyspaceRestore,
+) -> Obstacle {
+    let spec = spec(&restore.source, cluster, &layout.spec.keyspace);
+    let mut wanted = RaftRestore::new(&format!("{}-keyspace", layout.name_any()), spec);
+    wanted
+        .annotations_mut()
+        .extend(restore.tenant.map(|uid| (ANNOTATION_TENANT.to_owned(), uid)));
+    let remedy = if restore.is_inherited {
+        NOT_RESTORED
+    } else {
+        CORRECT_SOURCE
     };
-    for (step, _) in &mut plan.steps {
-        if let LayoutStep::Put(request) = step {
-            request.loading = present.is_none();
-        }
-    }
-    if present.is_some() {
-        let mut wanted = RaftRestore::new(
-            &format!("{}-keyspace", layout.name_any()),
-            spec(&source, cluster, keyspace),
-        );
-        // Unless the layout names a backup, it means the tenant that it had.
-        let former = layout.status.as_ref().filter(|_| layout.spec.restore_from.is_none());
-        let tenant = layout.spec.tenant_uid.clone().or_else(|| former?.tenant_uid.clone());
-        wanted
-            .annotations_mut()
-            .extend(tenant.map(|uid| (ANNOTATION_TENANT.to_owned(), uid)));
-        plan.obstacle = Some(keep(context, layout, cluster, wanted, remedy).await);
-    }
-    plan
+    keep(context, layout, cluster, wanted, remedy).await
 }

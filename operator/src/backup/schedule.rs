@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use althing_admin::LayoutStatus;
 use althing_admin::tenants::TenantList;
+use althing_admin::transfer::is_loading;
 use althing_crds::{
     BackupCluster, CronSchedule, RaftBackup, RaftBackupSchedule, RaftBackupScheduleStatus, RaftBackupSpec, RaftCluster,
     RaftRestore, RaftRestoreSpec, names,
 };
 use althing_plan::Reason;
-use althing_plan::backup::run::{COMPLETE, FAILED, Work, is_loading};
+use althing_plan::backup::run::{COMPLETE, FAILED, Work};
 use althing_plan::backup::schedule::{
     RETRY, RunPhase, RunSeen, Schedule, SchedulePlan, ScheduleStep, due, is_failing, plan_by,
 };

@@ -251,7 +251,7 @@ impl Standing {
         ConditionState {
             kind: ConditionKind::CertificatesValid,
             status,
-            reason: reason.to_string(),
+            reason,
             message,
         }
     }

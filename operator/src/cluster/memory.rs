@@ -164,19 +164,22 @@ mod tests {
     #[test]
     fn a_check_is_spared_only_if_the_last_one_saw_the_same() {
         let last_look = LastLook::default();
-        let seen = |reason: &str| Seen {
+        let seen = |reason| Seen {
             answers: MemberAnswers::default(),
             certificates: Some(ConditionState {
                 kind: ConditionKind::CertificatesValid,
                 status: ConditionStatus::True,
-                reason: reason.to_owned(),
+                reason,
                 message: String::new(),
             }),
         };
-        assert_eq!(last_look.next(&seen("Valid")), None);
-        last_look.set(seen("Valid"), Duration::from_secs(10));
-        assert_eq!(last_look.next(&seen("Valid")), Some(Duration::from_secs(10)));
-        assert_eq!(last_look.next(&seen("EndsSoon")), None);
+        assert_eq!(last_look.next(&seen(althing_plan::Reason::Valid)), None);
+        last_look.set(seen(althing_plan::Reason::Valid), Duration::from_secs(10));
+        assert_eq!(
+            last_look.next(&seen(althing_plan::Reason::Valid)),
+            Some(Duration::from_secs(10))
+        );
+        assert_eq!(last_look.next(&seen(althing_plan::Reason::EndsSoon)), None);
     }
 
     #[test]

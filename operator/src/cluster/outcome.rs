@@ -17,18 +17,14 @@ pub(crate) struct Refusal {
 
 /// The refused step of a cluster that cannot be created, because another application has one of its names.
 pub(crate) const TAKE_NAME: &str = "TakeName";
-/// The reason of conditions and events that report refusals.
-pub(crate) const STEP_FAILED: &str = Reason::StepFailed.word();
-/// The same for an object of another owner that has the cluster's name.
-pub(crate) const NAME_TAKEN: &str = Reason::NameTaken.word();
 
 impl Refusal {
     /// One word for conditions and Events.
-    pub(crate) fn reason(&self) -> &'static str {
+    pub(crate) fn reason(&self) -> Reason {
         if matches!(self.error, Error::NameTaken { .. }) {
-            NAME_TAKEN
+            Reason::NameTaken
         } else {
-            STEP_FAILED
+            Reason::StepFailed
         }
     }
 
@@ -113,8 +109,8 @@ mod tests {
             cluster: "orders".into(),
         };
         assert!(!outcome.enter("ApplyService", None, Err(taken)));
-        let told: Vec<&str> = outcome.lasting().map(Refusal::reason).collect();
-        assert_eq!((outcome.done, told), (1, vec![NAME_TAKEN]));
+        let told: Vec<Reason> = outcome.lasting().map(Refusal::reason).collect();
+        assert_eq!((outcome.done, told), (1, vec![Reason::NameTaken]));
         assert_eq!(outcome.into_error().map(|error| error.word()), Some("name_taken"));
     }
 

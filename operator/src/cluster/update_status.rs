@@ -15,7 +15,6 @@ use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
 use crate::apply_status::{Unseen, apply_status};
-use crate::cluster::outcome::{NAME_TAKEN, STEP_FAILED};
 use crate::context::Context;
 use crate::error::Error;
 use crate::events;
@@ -117,7 +116,7 @@ impl StatusReport {
                 ConditionState {
                     kind,
                     status,
-                    reason: reason.to_string(),
+                    reason,
                     message: message.to_owned(),
                 }
             })
@@ -171,7 +170,8 @@ pub(crate) async fn update(
     }
     let written = apply_status(context, raw, OBSERVER, Unseen::Overwrite, &body).await;
     // Refusals have events of their own.
-    let is_refusal = |condition: &&Condition| [STEP_FAILED, NAME_TAKEN].contains(&condition.reason.as_str());
+    let is_refusal =
+        |condition: &&Condition| Reason::includes(&[Reason::StepFailed, Reason::NameTaken], &condition.reason);
     let told: Vec<Condition> = new.conditions.iter().filter(|one| !is_refusal(one)).cloned().collect();
     events::conditions(context, raw, &old.conditions, &told).await;
     match written {

@@ -12,7 +12,7 @@ impl LayoutTurn<'_> {
         let keyspace = self
             .keyspace()
             .filter(|one| access::needs_former_secrets(&self.raw, one));
-        let Some((tenant, keyspace)) = self.snapshot.tenants.named(&self.layout.keyspace).zip(keyspace) else {
+        let Some((tenant, keyspace)) = self.observed.tenant.named.as_ref().zip(keyspace) else {
             return Ok(false);
         };
         let from = format!("{}/{}", namespace_of(&self.raw), self.layout.name);

@@ -27,10 +27,11 @@ use althing_admin::KeyspaceStatus;
 use althing_admin::migration::DeparturePhase;
 use althing_admin::tenants::TenantPhase;
 use althing_crds::{DeletionPolicy, InvalidResource, ShardLayout, ShardLayoutStatus, TlsMode, ValidatedLayout, names};
+use althing_plan::layout::loads::PendingLoads;
 use althing_plan::layout::ownership::{LayoutClaim, rivals, taken};
 use althing_plan::layout::tenant::{Binding, TenantStep};
 use althing_plan::layout::{
-    LayoutAssessment, LayoutObserved, LayoutPlan, LayoutStep, Obstacle, Seen, access, assess, keyspaces, plan,
+    LayoutAssessment, LayoutObserved, LayoutPlan, Obstacle, Seen, access, assess, decide, keyspaces, plan,
 };
 use althing_plan::{ConditionKind, ConditionStatus, Reason};
 use k8s_openapi::jiff::Timestamp;
@@ -47,7 +48,7 @@ use self::cache::{LayoutRecord, SharedRecord};
 use self::snapshot::ClusterSnapshot;
 use self::status::{invalid, unobserved};
 use self::withdrawal::DeletedLayout;
-use crate::backup::initial::restore_layout;
+use crate::backup::initial::{pending_restores, restore_layout};
 use crate::certificates::{self, KeyspaceCredentials};
 use crate::cluster::apply::namespace_of;
 use crate::cluster::member_sets::MemberSet;
@@ -187,7 +188,8 @@ async fn run_stages(
     if (snapshot.unread && raw.status.is_some()) || record.stepped_at.is_some_and(|step| snapshot.began < step) {
         return Ok(NextTurn::Soon);
     }
-    if let Some(left) = snapshot.tenants.departure(&layout.keyspace) {
+    let tenant = snapshot.tenant(&layout.keyspace);
+    if let Some(left) = &tenant.departure {
         if left.phase == DeparturePhase::Frozen {
             return lost_source::settle_freeze(context, &raw, record, &snapshot, left).await;
         }
@@ -195,15 +197,14 @@ async fn run_stages(
     }
     // A snapshot from before a new layout may still list the name's deleted tenant, whose credentials the layout would take.
     let is_unbound = raw.status.as_ref().is_none_or(|status| status.tenant_uid.is_none());
-    if is_unbound && snapshot.began < first_read && snapshot.tenants.named(&layout.keyspace).is_some() {
+    if is_unbound && snapshot.began < first_read && tenant.named.is_some() {
         return Ok(NextTurn::Soon);
     }
     // It would create an empty twin of a tenant that has moved, or bring a deleted one back.
-    let named = snapshot.tenants.named(&layout.keyspace);
     if is_unbound
         && raw.spec.service.is_some()
         && !layout.deleting
-        && named.is_none_or(|tenant| tenant.phase == TenantPhase::Deleted)
+        && tenant.named.is_none_or(|tenant| tenant.phase == TenantPhase::Deleted)
         && let Some(message) = relocation::tenant_elsewhere(context, &raw)
     {
         status::write(
@@ -227,7 +228,7 @@ async fn run_stages(
     if let Some(error) = mistake.filter(|_| !turn.layout.deleting) {
         let planned = plan(&turn.layout, &turn.observed);
         let assessment = LayoutAssessment {
-            table: assess(&turn.layout, &turn.observed, &turn.snapshot.conditions, &planned, None).table,
+            table: assess(&turn.layout, &turn.observed, &planned, None).table,
             ..invalid(&format!(
                 "{error}. Until that is corrected, the keyspace keeps its settings"
             ))
@@ -307,6 +308,7 @@ impl<'a> LayoutTurn<'a> {
             has_former_secrets: false,
             told_hours: status.full_within_hours.map(i64::unsigned_abs),
             layout: snapshot.map_for(&layout.keyspace),
+            tenant: snapshot.tenant(&layout.keyspace),
         };
         Some(Self {
             services: context.services.of(&namespace, &layout.cluster)?,
@@ -330,7 +332,7 @@ impl<'a> LayoutTurn<'a> {
     }
 
     fn binding(&self) -> Binding<'_> {
-        Binding::new(&self.raw, &self.observed, &self.snapshot.tenants)
+        Binding::new(&self.raw, &self.observed)
     }
 
     /// The keyspace, if it is that of the layout's tenant.
@@ -361,7 +363,7 @@ impl<'a> LayoutTurn<'a> {
 
     /// Whether it has only a port, and gets a certificate with a CA of its own for that.
     fn has_port_credentials(&self) -> bool {
-        self.snapshot.tenants.is_closed_by_default()
+        self.observed.tenant.is_closed_by_default
             && self.raw.spec.port.is_some()
             && self.layout.keyspace != names::DEFAULT_KEYSPACE
             && self.tls_mode() != Some(TlsMode::Disabled)
@@ -369,7 +371,7 @@ impl<'a> LayoutTurn<'a> {
 
     /// Gives the planner the access of the keyspace. In other modes than `Auto`, people may sign for it with the cluster's CA.
     fn choose_access(&mut self, credentials: Option<&KeyspaceCredentials>) {
-        if !self.snapshot.tenants.is_closed_by_default() {
+        if !self.observed.tenant.is_closed_by_default {
             return;
         }
         let has_left_cluster_ca = match self.keyspace() {
@@ -484,6 +486,8 @@ impl<'a> LayoutTurn<'a> {
         }
         let mut missing = match credentials.as_ref().filter(|_| has_service) {
             Some(credentials) => self.publish(record, credentials).await,
+            // Its clients come by the cluster's Service.
+            None if has_chosen && self.layout.keyspace == names::DEFAULT_KEYSPACE => self.declare_users(record).await,
             None => None,
         };
         if is_in_charge {
@@ -524,18 +528,29 @@ impl<'a> LayoutTurn<'a> {
         })
     }
 
-    async fn plan(&self) -> Result<(LayoutPlan, Option<TenantStep>), Error> {
-        let (context, raw, snapshot) = (self.context, &self.raw, &self.snapshot);
-        let mut planned = plan(&self.layout, &self.observed);
-        if self.is_in_charge() && planned.obstacle.is_none() && self.keyspace().is_none() {
-            // Clients that come early must not find it empty.
-            if let [(LayoutStep::Put(request), _)] = &mut planned.steps[..] {
-                let open = migration::open_migrations(context, &namespace_of(raw), &self.layout.name).await?;
-                request.loading |= open.iter().any(|one| one.spec.from_etcd.is_some());
-            }
+    /// Reads the orders that may bring keys, unless the keyspace has its own.
+    async fn pending_loads(&self) -> Result<PendingLoads, Error> {
+        let awaits_keys = self.is_in_charge() && self.keyspace().is_none_or(|keyspace| keyspace.loading);
+        let (Some(cluster), Seen::Layout(map), true) = (&self.snapshot.cluster, &self.observed.layout, awaits_keys)
+        else {
+            return Ok(PendingLoads::default());
+        };
+        let has_closed_keyspace = map.keyspaces.iter().any(|keyspace| keyspace.loading);
+        let mut loads = pending_restores(self.context, &self.raw, cluster, has_closed_keyspace).await?;
+        if self.keyspace().is_none() {
+            let open = migration::open_migrations(self.context, &namespace_of(&self.raw), &self.layout.name).await?;
+            loads.awaits_import = open.iter().any(|one| one.spec.from_etcd.is_some());
         }
-        let planned = restore_layout(context, raw, snapshot.cluster.as_ref(), &self.observed.layout, planned).await;
-        Ok(self.binding().plan(planned, Timestamp::now()))
+        Ok(loads)
+    }
+
+    async fn plan(&self) -> Result<(LayoutPlan, Option<TenantStep>), Error> {
+        let loads = self.pending_loads().await?;
+        let mut decision = decide(&self.raw, &self.layout, &self.observed, &loads, Timestamp::now());
+        if let Some((restore, cluster)) = decision.restore.zip(self.snapshot.cluster.as_ref()) {
+            decision.plan.obstacle = Some(restore_layout(self.context, &self.raw, cluster, restore).await);
+        }
+        Ok((decision.plan, decision.tenant_step))
     }
 
     /// Gives the planner the CAs of the keyspace's own clients. If the declared ones cannot be read, those in the shard map stand in

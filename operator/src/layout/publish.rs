@@ -46,7 +46,7 @@ impl LayoutTurn<'_> {
             keyspace,
             revoked_at: self.raw.spec.tls.as_ref().and_then(|tls| tls.revoked_at.as_ref()),
             recipients: &self.raw.spec.deliver_to,
-            is_closed_by_default: self.snapshot.tenants.is_closed_by_default(),
+            is_closed_by_default: self.observed.tenant.is_closed_by_default,
         };
         let pending = || Error::Stale("the cluster has no valid spec or no certificates yet".to_owned());
         let cluster = self.snapshot.valid.as_ref().ok_or_else(pending)?;
@@ -82,20 +82,27 @@ impl LayoutTurn<'_> {
         Ok(kept)
     }
 
+    fn serving_id(&self) -> Option<u32> {
+        let keyspace = self
+            .keyspace()
+            .filter(|keyspace| keyspace.state == KeyspaceState::Active && !keyspace.loading);
+        keyspace.map(|keyspace| keyspace.id)
+    }
+
+    /// Gives a keyspace that serves the users of `spec.auth`. Returns why it lacks them.
+    pub(super) async fn declare_users(&mut self, record: &mut LayoutRecord) -> Option<Obstacle> {
+        let (id, auth) = (self.serving_id()?, self.raw.spec.auth.clone()?);
+        obstacle(Reason::UsersRefused, self.keep_users(record, &auth, id).await)
+    }
+
     /// Returns what is missing for the clients.
     pub(super) async fn publish(
         &mut self,
         record: &mut LayoutRecord,
         credentials: &KeyspaceCredentials,
     ) -> Option<Obstacle> {
-        let keyspace = self
-            .keyspace()
-            .filter(|keyspace| keyspace.state == KeyspaceState::Active && !keyspace.loading)?;
-        let id = keyspace.id;
-        let users = match self.raw.spec.auth.clone() {
-            Some(auth) => obstacle(Reason::UsersRefused, self.keep_users(record, &auth, id).await),
-            None => None,
-        };
+        self.serving_id()?;
+        let users = self.declare_users(record).await;
         // A new Service waits for the users, and a present one follows its members in any case.
         let service = match self.keep_service(users.is_none()).await {
             Ok(true) => None,
@@ -123,7 +130,7 @@ impl LayoutTurn<'_> {
     /// The layout becomes ready only then.
     pub(super) fn awaited_secret(&self) -> Option<Obstacle> {
         let tls = self.snapshot.valid.as_ref()?.tls.as_ref()?;
-        if self.snapshot.tenants.is_closed_by_default() {
+        if self.observed.tenant.is_closed_by_default {
             return None;
         }
         if self.raw.spec.service.is_none() && self.raw.spec.tls.as_ref().is_some_and(|tls| tls.revoked_at.is_some()) {

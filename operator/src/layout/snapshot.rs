@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use althing_admin::client::{AdminConnector, AdminError};
 use althing_admin::conditions::Conditions;
+use althing_admin::tenant_status::TenantStatus;
 use althing_admin::tenants::TenantList;
 use althing_admin::{LayoutMember, LayoutStatus, MemberState};
 use althing_crds::{RaftCluster, ValidatedCluster, names};
@@ -45,7 +46,7 @@ pub(super) struct ClusterSnapshot {
     /// Empty without the map.
     pub(super) tenants: TenantList,
     /// As the leader lists them.
-    pub(super) conditions: Conditions,
+    conditions: Conditions,
     /// Places in the map: of keyspaces by name, and of members by id.
     keyspaces: BTreeMap<String, usize>,
     members: BTreeMap<String, usize>,
@@ -157,6 +158,10 @@ impl ClusterSnapshot {
             members,
             ports,
         })
+    }
+
+    pub(super) fn tenant(&self, keyspace: &str) -> TenantStatus {
+        TenantStatus::of(keyspace, &self.tenants, &self.conditions)
     }
 
     /// The part of the shard map that a keyspace's layout depends on.

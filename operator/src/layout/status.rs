@@ -67,8 +67,8 @@ impl LayoutTurn<'_> {
         refused: Option<&Obstacle>,
         missing: Option<&Obstacle>,
     ) -> LayoutAssessment {
-        let (layout, observed, listed) = (&self.layout, &self.observed, &self.snapshot.conditions);
-        let mut assessment = assess(layout, observed, listed, planned, refused);
+        let (layout, observed) = (&self.layout, &self.observed);
+        let mut assessment = assess(layout, observed, planned, refused);
         let lacks_leader = assessment
             .conditions
             .iter()
@@ -85,7 +85,7 @@ impl LayoutTurn<'_> {
         if assessment.is_ready()
             && let Some(obstacle) = self.unserved().as_ref().or(missing)
         {
-            assessment = assess(layout, observed, listed, &LayoutPlan::default(), Some(obstacle));
+            assessment = assess(layout, observed, &LayoutPlan::default(), Some(obstacle));
         }
         let history = ConditionHistory {
             conditions: self.raw.status.as_ref().map_or(&[], |status| &status.conditions),
@@ -97,7 +97,7 @@ impl LayoutTurn<'_> {
         if let Some(message) = self.held_edit(planned)
             && let Some(ready) = conditions.find(|state| state.kind == ConditionKind::Ready)
         {
-            (ready.status, ready.reason, ready.message) = (ConditionStatus::False, Reason::Paused.to_string(), message);
+            (ready.status, ready.reason, ready.message) = (ConditionStatus::False, Reason::Paused, message);
         }
         assessment
     }
@@ -166,7 +166,7 @@ pub(super) fn unobserved(message: &str) -> LayoutAssessment {
     let unknown = |kind| ConditionState {
         kind,
         status: ConditionStatus::Unknown,
-        reason: Reason::NotObserved.to_string(),
+        reason: Reason::NotObserved,
         message: message.to_owned(),
     };
     let kinds = [
@@ -188,7 +188,7 @@ pub(super) fn blocked(reason: Reason, message: &str) -> LayoutAssessment {
     let state = |kind, status| ConditionState {
         kind,
         status,
-        reason: reason.to_string(),
+        reason,
         message: message.to_owned(),
     };
     LayoutAssessment {

@@ -2,7 +2,6 @@
 
 use std::time::Instant;
 
-use althing_admin::tenants::TenantPhase;
 use althing_crds::{DeletionPolicy, ShardLayout, names};
 use althing_plan::Reason;
 use althing_plan::layout::ownership::taken;
@@ -56,10 +55,8 @@ fn access_version(raw: &ShardLayout) -> Option<String> {
 impl LayoutTurn<'_> {
     /// Whether the tenant that serves under the keyspace's name is the one that this layout has had.
     pub(super) fn is_established(&self) -> bool {
-        let (tenants, name) = (&self.snapshot.tenants, &self.layout.keyspace);
-        let serving = tenants.named(name).filter(|tenant| tenant.phase == TenantPhase::Live);
-        tenants.departure(name).is_none()
-            && serving.is_some_and(|tenant| self.status.tenant_uid.as_ref() == Some(&tenant.uid))
+        let live = self.observed.tenant.live();
+        live.is_some_and(|tenant| self.status.tenant_uid.as_ref() == Some(&tenant.uid))
     }
 
     /// Keeps the layout in charge of its tenant if it asks for an older layout's port. Returns that refusal.

@@ -85,7 +85,7 @@ pub fn rollback(megabytes: [usize; 2], rounds: usize, node: &Path, cli: &Path) -
 
 fn measure(cluster: &Cluster, programs: &Programs, cli: &Cli<'_>, backups: &Path, line: &mut Line) -> Result<()> {
     let port = free_port()?;
-    cluster.declare("blue", &json!({"shards": 1, "port": port}), READY_LIMIT, |_| {})?;
+    cluster.declare("blue", &json!({"shards": 1, "port": port}), READY_LIMIT)?;
     let addresses = cluster.endpoints_at(port);
     cluster.wait_until_served(programs, &addresses)?;
     let most = (line.megabytes << 20) / SAVED_VALUE_BYTES;

@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::time::Duration;
 
-use althing_harness::command::wait_until;
 use althing_harness::{Error, Result, usage};
 
 use super::sink::{Protocol, Sink};
@@ -27,9 +26,7 @@ fn member(node: &Path, wrapper: Vec<String>, folder: &Path) -> Result<Cluster> {
     let (runtime, http) = (runtime()?, althing_admin::http::direct().build().map_err(failed)?);
     let names = || (0..TENANTS).map(|number| format!("tenant-{number}"));
     for path in names().map(|name| format!("/v1/keyspaces/{name}")) {
-        wait_until(&path, READY_LIMIT, || {
-            cluster.ask_leader("PUT", &path, r#"{"shards": 1}"#)
-        })?;
+        cluster.put(&path, &serde_json::json!({"shards": 1}))?;
     }
     cluster.wait_until_settled(READY_LIMIT)?;
     for name in names() {

@@ -1,6 +1,6 @@
 //! Watches and leases that clients keep at a cluster while requests are measured.
 //!
-//! xtask is built without clients. So the program `bench-streams` has them (`clients`), and this module starts it.
+//! They run in a process of their own (`clients`), which this module starts.
 
 pub mod clients;
 
@@ -34,7 +34,7 @@ pub struct Kept {
 pub struct Beside {
     /// How much.
     pub kept: Kept,
-    /// Path of `bench-streams`.
+    /// Path of `althing-bench`.
     pub program: PathBuf,
 }
 

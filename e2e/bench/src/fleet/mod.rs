@@ -53,7 +53,7 @@ pub struct Executables {
 }
 
 impl Executables {
-    /// Takes the paths of `althing-node` and `bench-streams`.
+    /// Takes the paths of `althing-node` and `althing-bench`.
     pub fn new(node: PathBuf, generator: PathBuf) -> Self {
         Self {
             node,

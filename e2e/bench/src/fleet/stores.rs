@@ -8,7 +8,7 @@ use althing_harness::error::Result;
 use serde_json::json;
 
 use super::elections::{Terms, transfers};
-use crate::cluster::{Cluster, Programs, READY_LIMIT, free_port};
+use crate::cluster::{Cluster, Programs, free_port};
 use crate::report::{System, mib};
 use crate::usage;
 
@@ -33,10 +33,7 @@ impl Stores {
                 cluster.mapped()?;
                 for tenant in 0..tenants {
                     let (path, port) = (format!("/v1/keyspaces/tenant-{tenant}"), free_port()?);
-                    let layout = json!({"shards": 1, "port": port}).to_string();
-                    wait_until("the leader takes the layout", READY_LIMIT, || {
-                        cluster.ask_leader("PUT", &path, &layout)
-                    })?;
+                    cluster.put(&path, &json!({"shards": 1, "port": port}))?;
                     endpoints.push(cluster.endpoints_at(port));
                 }
                 cluster.wait_until_settled(SETTLE_LIMIT)?;

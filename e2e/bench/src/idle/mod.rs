@@ -76,9 +76,7 @@ pub fn idle(options: &Options) -> Result<Report> {
     let step = Step::begin(format!("{} shards", options.shards));
     let port = free_port()?;
     let wanted = json!({"shards": options.shards, "port": port, "partitioning": {"hash": {"slots": SLOTS}}});
-    cluster.declare(KEYSPACE, &wanted, CUT_LIMIT, |shards| {
-        step.note(format!("{shards} are there"));
-    })?;
+    cluster.declare(KEYSPACE, &wanted, CUT_LIMIT)?;
     let created = step.done();
     let with_shards = stage(&cluster, &format!("and {} shards", options.shards), options)?;
 

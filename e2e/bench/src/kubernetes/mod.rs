@@ -1,4 +1,4 @@
-//! Asks a cluster as kube-apiserver does. etcd's `benchmark` has no such case, so `bench-streams` has it, and takes the
+//! Asks a cluster as kube-apiserver does. etcd's `benchmark` has no such case, so `althing-bench` has it, and takes the
 //! flags of `benchmark`.
 //!
 //! An apiserver watches the prefix of each resource, on a connection of its own. It writes by transactions that compare an

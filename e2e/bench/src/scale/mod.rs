@@ -52,8 +52,8 @@ pub struct Options {
     pub seconds: f64,
     /// Path of `althing-node`.
     pub node: PathBuf,
-    /// The directory with `bench-load` and `bench-streams`.
-    pub generators: PathBuf,
+    /// Path of `althing-bench`, which generates what etcd's `benchmark` cannot.
+    pub generator: PathBuf,
 }
 
 /// Runs each workload on all clusters. They take turns in every round, so that a drift of the machine's speed affects all alike.
@@ -122,9 +122,8 @@ impl MeasuredCluster<'_> {
         let clients = workload.clients(self.shape.members, options.clients_per_member);
         let generator = match workload {
             Workload::Put => Binaries::build_family(BENCHMARK)?.path(BENCHMARK),
-            Workload::Kubernetes => options.generators.join("bench-streams"),
-            Workload::Get | Workload::Mixed | Workload::Contended | Workload::Tenants => {
-                options.generators.join("bench-load")
+            Workload::Kubernetes | Workload::Get | Workload::Mixed | Workload::Contended | Workload::Tenants => {
+                options.generator.clone()
             }
         };
         let endpoints = match self.shape.system {
@@ -151,7 +150,7 @@ impl MeasuredCluster<'_> {
                 "shards": split_keys.len() + 1, "replicas": REPLICAS, "port": port,
                 "partitioning": {"range": {"splitKeys": split_keys}},
             });
-            cluster.declare(name, &wanted, LAYOUT_LIMIT, |_| {})?;
+            cluster.declare(name, &wanted, LAYOUT_LIMIT)?;
             Ok(port.map_or_else(|| cluster.endpoints(), |port| cluster.endpoints_at(port)))
         };
         let endpoints = match workload {

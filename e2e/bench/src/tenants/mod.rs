@@ -113,7 +113,7 @@ fn key(put: usize) -> Bytes {
 fn keyspace(cluster: &Cluster, programs: &Programs, name: &str, limits: &Value) -> Result<Vec<String>> {
     let port = free_port()?;
     let wanted = json!({"shards": 1, "port": port, "limits": limits});
-    cluster.declare(name, &wanted, READY_LIMIT, |_| {})?;
+    cluster.declare(name, &wanted, READY_LIMIT)?;
     let addresses = cluster.endpoints_at(port);
     cluster.wait_until_served(programs, &addresses)?;
     Ok(addresses)

@@ -6,8 +6,9 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use althing_admin::client::{AdminClient, AdminError};
-use althing_admin::{AddLearnerRequest, BootstrapRequest, ConfigGuard, NodeStatus};
+use althing_admin::NodeStatus;
+use althing_admin::client::AdminClient;
+use althing_launcher::ClusterAdmin;
 use althing_proto::etcdserverpb::RangeRequest;
 use althing_proto::etcdserverpb::kv_client::KvClient;
 use althing_proto::mvccpb::KeyValue;
@@ -30,10 +31,8 @@ pub const MEMBERS: RangeInclusive<usize> = 3..=9;
 
 /// Time limit of a status request. Stopped members never answer.
 const LOOK_LIMIT: Duration = Duration::from_millis(500);
-/// Time limit until all members have joined, and until all serve again at the end. The machine may be busy with builds.
+/// Time limit until all members serve again at the end. The machine may be busy with builds.
 const PATIENCE: Duration = Duration::from_secs(90);
-/// The meta group, which holds the shard map and the members.
-const META: u64 = 0;
 /// The first shard of the clients' keyspace. After splits it is the leftmost one.
 const FIRST_SHARD: u64 = 1;
 /// The cluster's id. There is no other cluster on these addresses.
@@ -114,65 +113,9 @@ impl Cluster {
         for member in &mut cluster.members {
             member.start(&cluster.common)?;
         }
-        cluster.found()?;
+        let formed = ClusterAdmin::new(cluster.members.iter().map(Member::admin_addr)).form(CLUSTER);
+        formed.map_err(|why| Error::refused(why, "see the members' logs"))?;
         Ok(cluster)
-    }
-
-    /// Bootstraps the first member and adds the others.
-    fn found(&self) -> Result<()> {
-        let request = BootstrapRequest {
-            cluster_id: CLUSTER.to_owned(),
-        };
-        wait_until("the first member is bootstrapped", PATIENCE, || {
-            self.ask(self.admins[0].bootstrap(&request))
-        })?;
-        wait_until("the first member serves", PATIENCE, || self.serves(MemberIndex(0)))?;
-        let unguarded = ConfigGuard {
-            expected_config_index: None,
-        };
-        for number in 1..self.members.len() {
-            let status = wait_until("a member answers", PATIENCE, || self.ask(self.admins[number].status()))?;
-            let request = AddLearnerRequest {
-                id: status.member_id.clone(),
-                name: status.name,
-                peer_address: status.peer_address,
-                client_urls: status.client_urls,
-                expected_config_index: None,
-            };
-            // The answer to a change does not matter, because it may be lost. The leader's member list decides.
-            let member_of = |change: &dyn Fn(&AdminClient), voter: bool| -> std::result::Result<(), String> {
-                let leader = &self.admins[self.leader_of(META).ok_or("there is no leader")?.0];
-                change(leader);
-                let list = self.ask(leader.members())?;
-                let found = list
-                    .members
-                    .iter()
-                    .any(|member| member.id == status.member_id && !(voter && member.learner));
-                if found {
-                    Ok(())
-                } else {
-                    Err("not yet a member".to_owned())
-                }
-            };
-            let add = |leader: &AdminClient| drop(self.ask(leader.add_learner(&request)));
-            let promote = |leader: &AdminClient| drop(self.ask(leader.promote(&status.member_id, &unguarded)));
-            wait_until("a learner is taken in", PATIENCE, || member_of(&add, false))?;
-            wait_until("it becomes a voter", PATIENCE, || member_of(&promote, true))?;
-            wait_until("it serves", PATIENCE, || self.serves(MemberIndex(number)))?;
-        }
-        Ok(())
-    }
-
-    fn ask<T>(
-        &self,
-        question: impl Future<Output = std::result::Result<T, AdminError>>,
-    ) -> std::result::Result<T, String> {
-        self.runtime.block_on(async {
-            timeout(PATIENCE, question)
-                .await
-                .map_err(|_| "no answer".to_owned())?
-                .map_err(|error| error.to_string())
-        })
     }
 
     fn look(&self, member: MemberIndex) -> Option<NodeStatus> {

@@ -585,9 +585,11 @@ fn a_source_that_returns_after_its_tenant_has_moved_on_stays_closed() {
 
     let refusal = resolve(&bed, source, "red", "drop-copy").unwrap_err();
     assert!(refusal.contains("is the source"), "{refusal}");
+    let refusal = resolve(&bed, source, "red", "drop-source").unwrap_err();
+    assert!(refusal.contains("its last keys"), "{refusal}");
     for _ in 0..2 {
         resolve(&bed, source, "black", "reopen-source").unwrap();
-        resolve(&bed, source, "red", "drop-source").unwrap();
+        resolve(&bed, source, "red", "drop-source --accept-loss").unwrap();
     }
     assert!(
         resolve(&bed, source, "red", "reopen-source")
@@ -604,6 +606,8 @@ fn a_source_that_returns_after_its_tenant_has_moved_on_stays_closed() {
     resolve(&bed, &third, "white", "drop-copy").unwrap();
     let prepare = json!({"prepare": {"id": state(&third, "white")["load"]["id"], "note": ""}});
     admin(&third, "POST", "keyspaces/white/preparation", &prepare);
-    resolve(&bed, &third, "white", "drop-copy").unwrap();
+    let refusal = resolve(&bed, &third, "white", "drop-copy").unwrap_err();
+    assert!(refusal.contains("only this copy"), "{refusal}");
+    resolve(&bed, &third, "white", "drop-copy --accept-loss").unwrap();
     assert_eq!(state(&third, "white")["load"], Value::Null);
 }

@@ -2,12 +2,11 @@
 
 use super::{AdminClient, AdminError, NOTHING};
 use crate::host_names::{self, HostNames};
-use crate::load::{LoadAnswer, LoadedRequest, UsersAnswer};
 use crate::migration::{self, DepartureAction, MigrationState, SwitchRequest};
 use crate::retention::{RevisionAnswer, RevisionQuery};
 use crate::tenants::{self, DeletionRequest, Order, RevocationRequest, TenantList};
 use crate::{KeyspaceList, KeyspaceRequest, KeyspaceStatus, LayoutStatus, OperationStatus, paths};
-use reqwest::{Body, Method};
+use reqwest::Method;
 use serde::de::IgnoredAny;
 
 impl AdminClient {
@@ -96,22 +95,6 @@ impl AdminClient {
             NOTHING,
         )
         .await
-    }
-
-    /// Loads a batch of keys, as `LoadBatch::encode` writes them.
-    pub async fn load_rows(&self, name: &str, batch: impl Into<Body>) -> Result<LoadAnswer, AdminError> {
-        self.upload(&paths::ROWS.replace("{name}", name), batch.into()).await
-    }
-
-    /// Gives a keyspace saved users and roles while it is being loaded.
-    pub async fn load_users(&self, name: &str, users: impl Into<Body>) -> Result<UsersAnswer, AdminError> {
-        self.upload(&paths::USERS.replace("{name}", name), users.into()).await
-    }
-
-    /// At the leader: ends the load of a keyspace.
-    pub async fn end_load(&self, name: &str, request: &LoadedRequest) -> Result<KeyspaceStatus, AdminError> {
-        self.change(Method::POST, &paths::LOADED.replace("{name}", name), Some(request))
-            .await
     }
 
     /// At the leader: what the cluster knows of a keyspace's migrations.

@@ -43,7 +43,7 @@ const REVOCATION_GRACE: Duration = Duration::from_secs(5);
 pub struct VirtualHosts(Arc<Listed>);
 
 struct Listed {
-    default: ClientServer,
+    default: RwLock<ClientServer>,
     named: RwLock<BTreeMap<String, ClientServer>>,
     /// Told of each new server.
     added: watch::Sender<()>,
@@ -156,12 +156,21 @@ impl VirtualHosts {
 
     fn of(default: ClientServer, names: Option<Arc<dyn KeyspaceNames>>) -> Self {
         Self(Arc::new(Listed {
-            default,
+            default: RwLock::new(default),
             named: RwLock::default(),
             added: watch::Sender::new(()),
             names,
             waiting: Semaphore::new(WAITING_REQUESTS_MAX),
         }))
+    }
+
+    fn default(&self) -> ClientServer {
+        self.0.default.read().clone()
+    }
+
+    /// Sends the next requests for the default keyspace to this server, also those of open connections.
+    pub fn replace_default(&self, server: ClientServer) {
+        *self.0.default.write() = server;
     }
 
     /// Adds a keyspace under its name, in lower case.
@@ -192,24 +201,24 @@ impl VirtualHosts {
     /// The server of the keyspace that a request is for, or the name that [`VirtualHosts::resolve`] has to look into.
     fn server<B>(&self, request: &Request<B>, connection: &NamedConnection) -> Result<ClientServer, String> {
         let Some(name) = connection.label_of(request) else {
-            return Ok(self.0.default.clone());
+            return Ok(self.default());
         };
         if let Some(server) = self.listed(&name) {
             return Ok(server);
         }
         match &self.0.names {
             Some(names)
-                if name != self.0.default.keyspace()
+                if name != self.0.default.read().keyspace()
                     && connection.confirmed.version_of(&name) != Some(names.version()) =>
             {
                 Err(name.into_owned())
             }
-            Some(_) | None => Ok(self.0.default.clone()),
+            Some(_) | None => Ok(self.default()),
         }
     }
 
     fn purpose<B>(&self, request: &Request<B>) -> Purpose {
-        let default = &self.0.default;
+        let default = self.default();
         let named = request.headers().get(crate::pb::metadata::KEYSPACE);
         if is_probe(request) {
             Purpose::Probe
@@ -253,7 +262,7 @@ impl VirtualHosts {
                         _use: is_undeclared.then(|| names.record_use(name, host)).flatten(),
                     });
                 }
-                Ok(self.0.default.clone())
+                Ok(self.default())
             }
             NameStatus::InUse => tokio::time::timeout(SERVER_WAIT, self.wait_for(name))
                 .await
@@ -468,7 +477,7 @@ impl PortService {
     pub(crate) fn max_concurrent_streams(&self) -> u32 {
         match &self.behind {
             Behind::One(server) => server.max_concurrent_streams(),
-            Behind::ByName(virtual_hosts) => virtual_hosts.0.default.max_concurrent_streams(),
+            Behind::ByName(virtual_hosts) => virtual_hosts.default().max_concurrent_streams(),
         }
     }
 
@@ -524,7 +533,7 @@ impl hyper::service::Service<Request<Incoming>> for PortService {
                             .await
                         {
                             Ok(server) => connection.call(&server, request).await,
-                            Err(refused) => virtual_hosts.0.default.refuse(request, &refused).await,
+                            Err(refused) => virtual_hosts.default().refuse(request, &refused).await,
                         }
                     })
                 }

@@ -70,12 +70,10 @@ pub(super) fn sign(method: &str, key: &[u8], message: &str) -> Vec<u8> {
 
 /// The two numbers of an ECDSA signature as JWT has them (RFC 7518, 3.4): each with all bytes of the curve.
 fn without_der(signature: &[u8], length: usize) -> Vec<u8> {
-    let numbers = yasna::parse_der(signature, |reader| {
-        reader.collect_sequence_of(|number| number.read_bigint_bytes())
-    });
-    let numbers = numbers.unwrap().into_iter().map(|(number, _)| {
-        // DER leaves out leading zeros, and adds one in front of a high bit.
-        let padded = [vec![0; length], number].concat();
+    let numbers: Vec<der::asn1::UintRef<'_>> = der::Decode::from_der(signature).unwrap();
+    let numbers = numbers.into_iter().map(|number| {
+        // DER leaves out leading zeros.
+        let padded = [&vec![0; length], number.as_bytes()].concat();
         padded[padded.len() - length..].to_vec()
     });
     numbers.collect::<Vec<_>>().concat()

@@ -251,7 +251,8 @@ impl Server {
             leases: Mutex::default(),
         });
         let served = Arc::<Scripted>::clone(&keyspace);
-        let (server, _) = althing_api::server(served, ServerSettings::default(), Arc::new(())).await;
+        let health = althing_api::health::HealthSwitch::new().await;
+        let server = althing_api::server(served, ServerSettings::default(), Arc::new(()), &health);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let address = listener.local_addr().unwrap();
         let (port_service, open) = PortService::to(server);

@@ -340,7 +340,8 @@ pub(crate) async fn start_with(keyspace: Local, observer: Arc<dyn Observer>) -> 
 
 pub(crate) async fn start_as(settings: ServerSettings, keyspace: Local, observer: Arc<dyn Observer>) -> Running {
     let keyspace = Arc::new(keyspace);
-    let (server, health) = althing_api::server(Arc::<Local>::clone(&keyspace), settings, observer).await;
+    let health = HealthSwitch::new().await;
+    let server = althing_api::server(Arc::<Local>::clone(&keyspace), settings, observer, &health);
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
         .await
         .expect("loopback has ports");

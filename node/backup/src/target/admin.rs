@@ -1,20 +1,14 @@
-//! Loads a keyspace of Althing by the admin API of its members.
+//! What a load asks the members of its cluster about a keyspace.
 
-use super::Target;
 use super::members::{Members, STALE_TIME, describe};
-use crate::{BackupError, LoadBatch, Revision, Users};
-use althing_admin::load::{LoadedRequest, UsersAnswer};
+use crate::BackupError;
+use althing_admin::load::UsersAnswer;
 use althing_admin::tenants::{self, KeyspaceQuery, Order, TenantList};
-use althing_admin::{KeyspaceList, KeyspaceRequest, KeyspaceState, KeyspaceStatus, NodeStatus, paths};
-use async_trait::async_trait;
+use althing_admin::{KeyspaceList, KeyspaceRequest, KeyspaceState, KeyspaceStatus, paths};
 use bytes::Bytes;
 use serde::Serialize;
 use std::time::Duration;
 
-/// Rounds until a dropped keyspace must be gone.
-const DROP_ROUNDS: u32 = 300;
-/// Pause between two rounds: shorter than an election takes.
-const PAUSE: Duration = Duration::from_secs(1);
 /// How long members may take to hear that the keyspace serves: milliseconds, but for one that is very busy. It is loaded in any
 /// case.
 const NEWS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,23 +21,12 @@ pub struct AdminTarget {
     pub members: Members,
     /// Name of the keyspace.
     pub keyspace: String,
-    /// What it should be like if it does not exist yet. `loading` is set here.
-    pub request: KeyspaceRequest,
-    /// Whether this goes on with an interrupted load. Otherwise a keyspace with keys is refused: those that the source has
-    /// deleted since then would stay.
-    pub goes_on: bool,
-    /// As [`LoadedRequest::needs_login`].
-    pub needs_login: bool,
 }
 
 pub(super) fn json(value: &impl Serialize) -> Bytes {
     serde_json::to_vec(value)
         .expect("invariant: requests of the admin API are JSON")
         .into()
-}
-
-fn keys(status: &KeyspaceStatus) -> u64 {
-    status.shards.iter().map(|shard| shard.keys).sum()
 }
 
 impl AdminTarget {
@@ -95,18 +78,6 @@ impl AdminTarget {
         serde_json::from_slice(&answer).map_err(|error| self.failed(error))
     }
 
-    /// Id of the cluster.
-    ///
-    /// # Errors
-    /// If no member answers.
-    pub async fn cluster(&self) -> Result<String, BackupError> {
-        let answer = self.call(http::Method::GET, paths::STATUS, &Bytes::new()).await?;
-        let status: NodeStatus = serde_json::from_slice(&answer).map_err(|error| self.failed(error))?;
-        status
-            .cluster_id
-            .ok_or_else(|| self.failed("the member is in no cluster yet"))
-    }
-
     /// The keyspace, if there is one.
     ///
     /// # Errors
@@ -126,14 +97,11 @@ impl AdminTarget {
     /// # Errors
     /// If no member answers, or the name is a deleted tenant's.
     pub async fn is_protected(&self) -> Result<bool, BackupError> {
-        Ok(self.add_users(&Users::default()).await?.is_protected)
-    }
-
-    async fn add_users(&self, users: &Users) -> Result<UsersAnswer, BackupError> {
         let answer = self
-            .call(http::Method::POST, &self.path(paths::USERS), &users.0)
+            .call(http::Method::POST, &self.path(paths::USERS), &Bytes::new())
             .await?;
-        serde_json::from_slice(&answer).map_err(|error| self.failed(error))
+        let users: UsersAnswer = serde_json::from_slice(&answer).map_err(|error| self.failed(error))?;
+        Ok(users.is_protected)
     }
 
     /// Gives the keyspace this layout, and has it refuse clients until it is loaded. A new one is the tenant of this UID.
@@ -163,26 +131,6 @@ impl AdminTarget {
         self.call(http::Method::DELETE, &path, &Bytes::new()).await.map(drop)
     }
 
-    /// Drops the keyspace that has this id, with its keys, and waits until it is gone.
-    ///
-    /// # Errors
-    /// If the members refuse, or it is still there after five minutes.
-    pub async fn drop_keyspace(&self, id: u32) -> Result<(), BackupError> {
-        for _ in 0..DROP_ROUNDS {
-            match self.status().await?.filter(|status| status.id == id) {
-                None => return Ok(()),
-                Some(status) if status.state == KeyspaceState::Dropping => {}
-                Some(_) => {
-                    let path = self.path(paths::KEYSPACE);
-                    // A refusal may mean that it is gone; the next round tells.
-                    drop(self.members.first(&http::Method::DELETE, &path, &Bytes::new()).await);
-                }
-            }
-            tokio::time::sleep(PAUSE).await;
-        }
-        Err(self.failed("it cannot be dropped; `althing get operations` says what it waits for"))
-    }
-
     /// The keyspace in a member's list.
     fn find(&self, answer: &Bytes) -> Result<Option<KeyspaceStatus>, BackupError> {
         let list: KeyspaceList = serde_json::from_slice(answer).map_err(|error| self.failed(error))?;
@@ -190,30 +138,14 @@ impl AdminTarget {
         Ok(keyspaces.find(|keyspace| keyspace.name == self.keyspace))
     }
 
-    /// Refuses a keyspace that has keys of a load which this does not go on with.
-    fn check_load(&self, status: &KeyspaceStatus) -> Result<(), BackupError> {
-        let keys = keys(status);
-        if keys == 0 || self.goes_on {
-            return Ok(());
-        }
-        Err(self.failed(format!(
-            "it has {keys} keys of an interrupted load, and nothing says how far that was; load a new one (--keyspace NAME)"
-        )))
-    }
-
     /// Whether a member knows that the keyspace serves, by its list of keyspaces.
-    fn is_served(&self, answer: &Bytes, id: Option<u32>) -> bool {
-        let found = self
-            .find(answer)
-            .ok()
-            .flatten()
-            .filter(|keyspace| id.is_none_or(|id| keyspace.id == id));
+    fn is_served(&self, answer: &Bytes, id: u32) -> bool {
+        let found = self.find(answer).ok().flatten().filter(|keyspace| keyspace.id == id);
         found.is_some_and(|keyspace| keyspace.state == KeyspaceState::Active && !keyspace.loading)
     }
 
-    /// Waits until all members that answer know that the keyspace serves. One that has not heard of it takes its name for one
-    /// of the member's own, and answers from the default keyspace.
-    pub(super) async fn until_served(&self, id: Option<u32>) {
+    /// Waits until all members that answer know that the keyspace serves. One that has not heard of it refuses its clients.
+    pub(super) async fn until_served(&self, id: u32) {
         let served = async {
             while !self
                 .members
@@ -226,49 +158,5 @@ impl AdminTarget {
             }
         };
         let _ = tokio::time::timeout(NEWS_TIMEOUT, served).await;
-    }
-}
-
-#[async_trait]
-impl Target for AdminTarget {
-    async fn begin(&self) -> Result<(), BackupError> {
-        let request = match self.status().await? {
-            None => self.request.clone(),
-            Some(status) => {
-                let keys = keys(&status);
-                if status.state == KeyspaceState::Dropping {
-                    return Err(self.failed("it is being dropped; try again when it is gone, or load another one"));
-                }
-                if keys > 0 && !status.loading {
-                    return Err(self.failed(format!("it has {keys} keys; load a new one (--keyspace NAME)")));
-                }
-                self.check_load(&status)?;
-                status.settings()
-            }
-        };
-        let made = self.close(request, None).await?;
-        // The leader knows the keys of all shards, and the member that was asked first may have none of them.
-        self.check_load(&made)
-    }
-
-    async fn load(&self, batch: &LoadBatch) -> Result<(), BackupError> {
-        let path = self.path(paths::ROWS);
-        self.call(http::Method::POST, &path, &batch.encode()).await.map(drop)
-    }
-
-    async fn users(&self, users: &Users) -> Result<bool, BackupError> {
-        Ok(self.add_users(users).await?.enabled)
-    }
-
-    async fn finish(&self, revision: Revision, compacted: Revision) -> Result<(), BackupError> {
-        let request = LoadedRequest {
-            revision: revision.0,
-            compacted: compacted.0,
-            needs_login: self.needs_login,
-        };
-        let path = self.path(paths::LOADED);
-        self.call(http::Method::POST, &path, &json(&request)).await?;
-        self.until_served(None).await;
-        Ok(())
     }
 }

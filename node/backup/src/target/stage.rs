@@ -8,6 +8,7 @@ use crate::checksum::Checksum;
 use crate::source::Page;
 use crate::{BackupError, Change, LeaseId, LoadBatch, Revision, Row, Users};
 use althing_admin::load::UsersAnswer;
+use althing_admin::migration::{PREPARATION_PATH, PreparationAction};
 use althing_admin::staging::{
     self, CompactRequest, EndRequest, FreezeRequest, LoadPhase, StageRequest, StagedLoad, SwapRequest,
 };
@@ -144,6 +145,15 @@ impl Stage {
         self.update(&self.target.call(Method::PUT, &path, &Bytes::new()).await?)
     }
 
+    /// Has the members cancel it if it exceeds the keyspace's quota.
+    ///
+    /// # Errors
+    /// If they do.
+    pub async fn check_quota(&self) -> Result<(), BackupError> {
+        let check = json(&PreparationAction::CheckQuota(self.state().load.id));
+        self.post(&self.target.path(PREPARATION_PATH), check).await.map(drop)
+    }
+
     /// Ends it with the keys that it has, at a revision beyond all that the clients of its source have seen.
     ///
     /// # Errors
@@ -219,7 +229,7 @@ impl Stage {
         if load.phase != LoadPhase::Swapped {
             return Ok(None);
         }
-        self.target.until_served(Some(load.id)).await;
+        self.target.until_served(load.id).await;
         Ok(Some(Revision(load.revision)))
     }
 

@@ -219,7 +219,11 @@ impl Backups<'_> {
                 segment => segment?,
             };
             let is_last = segment.through >= head.revision;
-            if let Some(written) = self.write_segment(head, after, segment, saved.as_ref()).await? {
+            let present = self.present_users(saved.as_ref()).await?;
+            if let Some(written) = self
+                .write_segment(head, after, segment, saved.as_ref(), present.as_ref())
+                .await?
+            {
                 after = written.content.through();
                 stored.add(written);
             }
@@ -227,7 +231,8 @@ impl Backups<'_> {
                 break;
             }
         }
-        self.save_users(head, after, saved).await?;
+        let present = self.present_users(saved.as_ref()).await?;
+        self.save_users(head, after, saved, present).await?;
         Ok(after)
     }
 
@@ -296,14 +301,17 @@ impl Backups<'_> {
             }
             let end = End::Time(Instant::now() + rhythm.segment);
             let segment = self.gather(&mut *stream, after, end).await?;
-            let written = self.write_segment(&head, after, segment, saved.as_ref()).await?;
+            let present = self.present_users(saved.as_ref()).await?;
+            let written = self
+                .write_segment(&head, after, segment, saved.as_ref(), present.as_ref())
+                .await?;
             let newest = written.as_ref().and_then(|written| written.marks.last().copied());
             tell(newest.unwrap_or(Mark {
                 time: (self.now)(),
                 revision: after.0,
             }));
             after = written.map_or(after, |written| written.content.through());
-            saved = self.save_users(&head, after.max(all_through), saved).await?;
+            saved = self.save_users(&head, after.max(all_through), saved, present).await?;
         }
     }
 
@@ -429,7 +437,8 @@ impl Backups<'_> {
             && self.verify(&same).await.is_ok()
         {
             let saved = self.saved_users(&stored.own).await?;
-            self.save_users(head, head.revision, saved).await?;
+            let present = self.present_users(saved.as_ref()).await?;
+            self.save_users(head, head.revision, saved, present).await?;
             return Ok(same);
         }
         if let Some(users) = self.source.users().await? {
@@ -516,20 +525,17 @@ impl Backups<'_> {
     }
 
     /// Writes a segment. `None`: nothing has changed, and the next one begins where the last one ended, so that there is no gap between
-    /// them. `saved` are the users that were saved last.
+    /// them. `saved` are the users that were saved last, and `present` those that were read after its last change.
     async fn write_segment(
         &self,
         head: &Head,
         after: Revision,
         segment: Segment,
         saved: Option<&Users>,
+        present: Option<&Users>,
     ) -> Result<Option<Manifest>, BackupError> {
         // Changes that may follow `auth enable` take the users along. The record after them may never be written.
-        let users = if LoginNeed::of(saved) == LoginNeed::Open && !segment.batch.is_empty() {
-            self.present_users(saved).await?.filter(Users::needs_login)
-        } else {
-            None
-        };
+        let users = present.filter(|present| LoginNeed::of(saved) == LoginNeed::Open && present.needs_login());
         // Also without changes: the watch of an empty cluster says nothing until that has reached `after`.
         self.check_source(head, after).await?;
         if segment.batch.is_empty() {
@@ -540,7 +546,7 @@ impl Backups<'_> {
             through: segment.through.0,
         };
         let mut manifest = self.manifest(head, content);
-        manifest.needs_login = LoginNeed::of(users.as_ref().or(saved)) == LoginNeed::WithUsers;
+        manifest.needs_login = LoginNeed::of(users.or(saved)) == LoginNeed::WithUsers;
         let last = std::mem::replace(&mut manifest.marks, segment.marks);
         if manifest.marks.last().map(|mark| mark.revision) != Some(segment.through.0) {
             manifest.marks.extend(last);
@@ -553,7 +559,7 @@ impl Backups<'_> {
         for piece in segment.batch.split(OBJECT_BYTES) {
             self.write_object(&mut manifest, &piece).await?;
         }
-        if let Some(users) = &users {
+        if let Some(users) = users {
             self.write_users(&mut manifest, users).await?;
         }
         self.write_manifest(&manifest).await?;
@@ -585,8 +591,13 @@ impl Backups<'_> {
 
     /// Writes the users if they are others than those that were saved last. All keys up to `at` are saved already. Returns the
     /// users that were saved last now.
-    async fn save_users(&self, head: &Head, at: Revision, saved: Option<Users>) -> Result<Option<Users>, BackupError> {
-        let present = self.present_users(saved.as_ref()).await?;
+    async fn save_users(
+        &self,
+        head: &Head,
+        at: Revision,
+        saved: Option<Users>,
+        present: Option<Users>,
+    ) -> Result<Option<Users>, BackupError> {
         let Some(present) = present.filter(|present| saved.as_ref() != Some(present)) else {
             return Ok(saved);
         };

@@ -2,7 +2,6 @@
 
 use super::{Progress, Report};
 use crate::source::Page;
-use crate::target::stage::Stage;
 use crate::{BackupError, Revision, Row, Source};
 use bytes::Bytes;
 use std::cmp::Ordering;
@@ -55,14 +54,9 @@ impl Compared {
     }
 }
 
-enum Pages<'a> {
-    Source(&'a dyn Source),
-    Stage(&'a Stage),
-}
-
 /// The keys of a keyspace, one by one.
 struct Keys<'a> {
-    source: Pages<'a>,
+    source: &'a dyn Source,
     at: Revision,
     page: vec::IntoIter<Row>,
     last: Option<Bytes>,
@@ -70,7 +64,7 @@ struct Keys<'a> {
 }
 
 impl<'a> Keys<'a> {
-    fn new(source: Pages<'a>, at: Revision) -> Self {
+    fn new(source: &'a dyn Source, at: Revision) -> Self {
         Self {
             source,
             at,
@@ -89,10 +83,7 @@ impl<'a> Keys<'a> {
             if !self.more {
                 return Ok(None);
             }
-            let page = match self.source {
-                Pages::Source(source) => source.page(self.at, self.last.as_ref()).await?,
-                Pages::Stage(stage) => stage.page(self.last.as_ref()).await?,
-            };
+            let page = self.source.page(self.at, self.last.as_ref()).await?;
             self.more = page.more;
             self.page = page.rows.into_iter();
         }
@@ -106,28 +97,6 @@ impl<'a> Keys<'a> {
 pub async fn compare(
     one: &dyn Source,
     other: &dyn Source,
-    at: Revision,
-    report: Report<'_>,
-) -> Result<Compared, BackupError> {
-    compare_pages(Pages::Source(one), Pages::Source(other), at, report).await
-}
-
-/// As [`compare`], with a stage whose keys have ended at that revision.
-///
-/// # Errors
-/// The same.
-pub async fn compare_stage(
-    source: &dyn Source,
-    stage: &Stage,
-    at: Revision,
-    report: Report<'_>,
-) -> Result<Compared, BackupError> {
-    compare_pages(Pages::Source(source), Pages::Stage(stage), at, report).await
-}
-
-async fn compare_pages(
-    one: Pages<'_>,
-    other: Pages<'_>,
     at: Revision,
     report: Report<'_>,
 ) -> Result<Compared, BackupError> {

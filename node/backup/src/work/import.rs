@@ -24,9 +24,6 @@ use tokio::time::Instant;
 /// How often in a row a page is asked for whose revision has just been compacted.
 const TRIES_MAX: u32 = 3;
 
-/// For how long one prefix of a shared source must have had no change to count as unused. Its revision never stands still.
-const SHARED_QUIET: Duration = Duration::from_millis(250);
-
 /// For how long a comparison stays at one revision.
 const COMPARISON_LAG_MAX: Duration = Duration::from_secs(5);
 
@@ -244,19 +241,16 @@ impl<'a> Import<'a> {
         }
     }
 
-    /// Loads everything up to the present revision. Returns whether that was all: otherwise the source is still written to.
+    /// Loads everything up to the present revision, and follows for a time. Returns whether none of its keys has changed in that.
     ///
     /// # Errors
     /// As [`Import::keys`].
-    pub async fn catch_up(&mut self) -> Result<bool, BackupError> {
+    pub async fn is_quiet_for(&mut self, time: Duration) -> Result<bool, BackupError> {
         self.reach_head().await?;
-        if self.source.is_shared() {
-            let before = self.progress.changes;
-            self.follow(tokio::time::sleep(SHARED_QUIET)).await?;
-            self.reach_head().await?;
-            return Ok(self.progress.changes == before);
-        }
-        Ok(self.source.head().await?.revision.0 <= self.place.through)
+        let before = self.progress.changes;
+        self.follow(tokio::time::sleep(time)).await?;
+        self.reach_head().await?;
+        Ok(self.progress.changes == before)
     }
 
     async fn reach_head(&mut self) -> Result<(), BackupError> {
@@ -280,7 +274,7 @@ impl<'a> Import<'a> {
         &self.leases.0
     }
 
-    /// Lets the keyspace serve, after [`Import::catch_up`].
+    /// Ends the keys, after [`Import::hurry`].
     ///
     /// # Errors
     /// If the target refuses.

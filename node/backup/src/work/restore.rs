@@ -45,9 +45,6 @@ pub struct Place {
     /// The last object that is loaded; empty: none is. Its name and not its number, because a backup that was made since then
     /// may have changed the way to the revision.
     pub last: String,
-    /// Whether the users are loaded. A program of before there were any in backups does not say so.
-    #[serde(default)]
-    pub users: bool,
 }
 
 /// What was restored.
@@ -293,7 +290,7 @@ impl Restore<'_> {
         let encryption = self.key.map(Key::encryption);
         // The users of the revision may be later ones by now than those of the time that was asked for.
         let users_then = match (&place, point) {
-            (Some(Place { users: false, .. }), Point::Time(_)) => {
+            (Some(_), Point::Time(_)) => {
                 self.users(&plan_with_key(&manifests, point, encryption.as_ref())?)
                     .await?
             }
@@ -312,11 +309,8 @@ impl Restore<'_> {
                 if asked != Revision(place.through) {
                     return Err(BackupError::NoBackup {
                         what: format!(
-                            "revision {0} is partly loaded, and cannot become revision {asked}; go on with \
-                             --revision {0} if its backups are whole. Otherwise restore into another keyspace \
-                             (--name {1} --keyspace NEW --revision {asked}), or into a new cluster if the keyspace \
-                             has to be `default`, which cannot be deleted",
-                            place.through, self.keyspace
+                            "revision {0} is partly loaded, and cannot become revision {asked}; go on with --revision {0}",
+                            place.through
                         ),
                     });
                 }
@@ -328,7 +322,7 @@ impl Restore<'_> {
                 if !manifests.iter().any(|manifest| manifest.folder() == place.full) {
                     return Err(BackupError::NoBackup {
                         what: format!(
-                            "the interrupted restore began with {}, which is gone; drop the keyspace, and begin again",
+                            "the interrupted restore began with {}, which is gone; begin again",
                             place.full
                         ),
                     });
@@ -338,18 +332,16 @@ impl Restore<'_> {
         };
         let plan = plan_with_key(&manifests, point, encryption.as_ref())?;
         let objects = Vec::from_iter(plan.objects());
-        let (last, has_users) = place.map(|place| (place.last, place.users)).unwrap_or_default();
+        let last = place.map(|place| place.last).unwrap_or_default();
         let done = objects.iter().position(|(part, object)| path(part, object) == last);
         let note = |last: String| {
             (self.note)(&Place {
                 full: plan.full.folder(),
                 through: plan.through.0,
                 last,
-                users: true,
             });
         };
         let users = match users_then {
-            None if has_users => plan.users.map(|_| Users::default()),
             None => self.users(&plan).await?,
             users => users,
         };

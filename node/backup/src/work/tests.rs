@@ -345,7 +345,10 @@ async fn an_import_has_every_key_although_they_change_and_are_compacted_while_it
     import.keys().await.unwrap();
     import.follow(async {}).await.unwrap();
     etcd.change(|history| history.delete("k05"));
-    assert!(import.catch_up().await.unwrap(), "nothing writes any more");
+    assert!(
+        import.is_quiet_for(Duration::ZERO).await.unwrap(),
+        "nothing writes any more"
+    );
     let revision = import.finish().await.unwrap().revision;
     assert_eq!(revision, etcd.head().await.unwrap().revision);
     assert_eq!(target.rows(), etcd.at(revision));
@@ -359,7 +362,7 @@ async fn an_import_has_every_change_from_the_revision_at_which_its_history_begin
     etcd.change(|history| history.delete("k01"));
     let mut import = Import::begin(&etcd, &target, None, &quietly, &|_| {}).await.unwrap();
     import.keys().await.unwrap();
-    assert!(import.catch_up().await.unwrap());
+    assert!(import.is_quiet_for(Duration::ZERO).await.unwrap());
     import.finish().await.unwrap();
     assert_eq!(*target.finished.lock(), Some((Revision(5), Revision(5))));
     let deleted = target.keys.lock().get(&b"k01"[..]).map(Change::revision);
@@ -384,7 +387,7 @@ async fn an_interrupted_import_goes_on_and_misses_no_deletion() {
     assert!(place.as_ref().is_some_and(|place| place.last.is_some()), "{place:?}");
     let mut import = Import::begin(&etcd, &target, place, &quietly, &note).await.unwrap();
     import.keys().await.unwrap();
-    import.catch_up().await.unwrap();
+    import.is_quiet_for(Duration::ZERO).await.unwrap();
     let revision = import.finish().await.unwrap().revision;
     assert_eq!(target.rows(), etcd.at(revision));
 }

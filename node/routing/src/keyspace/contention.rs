@@ -295,7 +295,7 @@ mod tests {
             &map.initial_map(&[(MemberId(1), MemberRecord::default())].into())
                 .unwrap(),
         );
-        let table = Arc::new(RouteTable::all(&map).remove(&KeyspaceId::DEFAULT).unwrap());
+        let table = Arc::new(RouteTable::all(&map).remove(&KeyspaceId::FIRST).unwrap());
         let mut queues = TxnQueues::default();
         let responses = weights.iter().filter_map(|&weight| {
             let (response, responded) = oneshot::channel();

@@ -127,7 +127,7 @@ impl<P: Platform> KeyspaceRouter<P> {
             },
             Some(table) if published == 0 || is_everywhere(&map, table) => local(table.shards()[0].group),
             // A member serves it before it has the first shard map.
-            None if self.id == KeyspaceId::DEFAULT => local(GroupId::FIRST_SHARD),
+            None if self.id == KeyspaceId::FIRST => local(GroupId::FIRST_SHARD),
             Some(_) | None => 0,
         };
         let own = own + cache.floor.load(Ordering::Relaxed);

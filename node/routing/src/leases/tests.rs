@@ -425,7 +425,7 @@ fn a_shard_that_was_split_does_not_list_its_keys_of_a_lease_for_a_member_that_ha
 #[test]
 fn no_client_can_revoke_what_stands_for_the_lessor() {
     let (member, layer) = leader();
-    let keyspace = KeyspaceRouter::new(KeyspaceId::DEFAULT, &layer);
+    let keyspace = KeyspaceRouter::new(KeyspaceId::FIRST, &layer);
     let revoked = block_on(keyspace.revoke(LeaseId(0)));
     assert_eq!(revoked, Err(OpError::LeaseNotFound.into()));
     assert_eq!(member.proposed(), 0);
@@ -447,7 +447,7 @@ fn a_lease_is_not_gone_because_a_shard_did_not_know_it_that_is_part_of_the_home_
     let assign = Command::Shard(ShardCommand::Assign { shard_range, source });
     apply(&member.0.stores[&NEIGHBOUR], assign).result.unwrap();
 
-    let keyspace = KeyspaceRouter::new(KeyspaceId::DEFAULT, &layer);
+    let keyspace = KeyspaceRouter::new(KeyspaceId::FIRST, &layer);
     // Also says how many shards were asked.
     let put_with = |lease: LeaseId| {
         member.cut_home(Some(at.clone()));
@@ -487,7 +487,7 @@ fn a_keyspace_gets_no_more_leases_than_it_may_have() {
     let granted = block_on(layer.lessors.answer(HOME, LeaseRequest::Grant { lease, ttl: 60 }));
     assert_eq!(granted, ShardResponse::Failure(KeyspaceError::TooManyRequests));
     assert_eq!((member.tasks(), member.proposed()), (0, 0));
-    assert_eq!(member.tenants().get(KeyspaceId::DEFAULT).load().refused, 1);
+    assert_eq!(member.tenants().get(KeyspaceId::FIRST).load().refused, 1);
 }
 
 #[test]
@@ -506,7 +506,7 @@ fn a_command_that_the_log_cannot_hold_is_never_proposed() {
     };
     let answer = block_on(layer.answer(of_other_member));
     assert_eq!(answer, ShardResponse::Failure(KeyspaceError::TooLarge));
-    let keyspace = KeyspaceRouter::new(KeyspaceId::DEFAULT, &layer);
+    let keyspace = KeyspaceRouter::new(KeyspaceId::FIRST, &layer);
     assert_eq!(block_on(keyspace.execute(put)).err(), Some(KeyspaceError::TooLarge));
     assert_eq!(member.proposed(), 0);
 }

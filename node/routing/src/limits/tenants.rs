@@ -371,12 +371,17 @@ pub struct Shares(ShareTables);
 struct ShareTables {
     groups: BTreeMap<GroupId, Share>,
     weights: BTreeMap<KeyspaceId, u32>,
+    /// The keyspace, if there is no other.
+    only: Option<KeyspaceId>,
 }
 
 impl Shares {
     fn of_map(map: &MetaState) -> Self {
         if map.keyspaces.len() < 2 {
-            return Self::default();
+            return Self(ShareTables {
+                only: Some(map.default_keyspace()),
+                ..ShareTables::default()
+            });
         }
         let share = |keyspace| {
             let record = map.keyspaces.get(&keyspace)?;
@@ -393,6 +398,7 @@ impl Shares {
                 .iter()
                 .map(|(id, record)| (*id, record.limits.weight()))
                 .collect(),
+            only: None,
         })
     }
 
@@ -466,14 +472,7 @@ impl Tenants {
     #[must_use]
     pub fn account(&self, group: GroupId, purpose: MemoryUse) -> MemoryAccount {
         let shares = self.shares();
-        MemoryAccount(
-            if shares.are_one() {
-                KeyspaceId::DEFAULT
-            } else {
-                shares.of(group).keyspace
-            },
-            purpose,
-        )
+        MemoryAccount(shares.0.only.unwrap_or_else(|| shares.of(group).keyspace), purpose)
     }
 
     /// Gives the default keyspace a quota for as long as the shard map has none. To be called before the first map.
@@ -499,7 +498,7 @@ impl Tenants {
         for (keyspace, record) in &map.keyspaces {
             let tenant = all.entry(*keyspace).or_insert_with(|| self.new_tenant());
             tenant.set_limits(record.limits);
-            let assumed = self.default_quota.get().filter(|_| *keyspace == KeyspaceId::DEFAULT);
+            let assumed = self.default_quota.get().filter(|_| record.is_default());
             let quota = record.quota_bytes.or(assumed.copied());
             tenant.quota_bytes.store(quota.unwrap_or_default(), Ordering::Relaxed);
         }

@@ -220,7 +220,7 @@ mod tests {
             );
         }
 
-        let keyspace = state.keyspaces.get_mut(&KeyspaceId::DEFAULT).unwrap();
+        let keyspace = state.keyspaces.get_mut(&KeyspaceId::FIRST).unwrap();
         keyspace.loading = true;
         assert!(entries_of(&state, &groups, Duration::ZERO).is_empty());
     }
@@ -264,7 +264,7 @@ mod tests {
     fn a_shard_that_was_split_off_goes_ahead_before_the_map_has_it() {
         let (mut state, child) = (one_shard(), GroupId(8));
         let split = Operation {
-            keyspace: KeyspaceId::DEFAULT,
+            keyspace: KeyspaceId::FIRST,
             work: Work::Split {
                 parent: GroupId::FIRST_SHARD,
                 child,

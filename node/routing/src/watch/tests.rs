@@ -37,7 +37,7 @@ fn all_keys(start: Option<i64>) -> WatchSpec {
 }
 
 fn stream(cluster: &Cluster, votes: bool) -> WatchSession<Member> {
-    KeyspaceRouter::new(KeyspaceId::DEFAULT, &cluster.layer(votes)).watch()
+    KeyspaceRouter::new(KeyspaceId::FIRST, &cluster.layer(votes)).watch()
 }
 
 /// The revisions of all changes of each watch, in the order in which they came.
@@ -348,7 +348,7 @@ fn sequence(cluster: &mut Cluster) {
     // Everything that the shard has numbered itself counts as given out. So the newest revision is never 0, with which a
     // new watch ends because its member does not know the keyspace.
     cluster.give_out(cluster.store(ONE).current_revision().0);
-    let mut keyspace = cluster.map.keyspaces[&KeyspaceId::DEFAULT].clone();
+    let mut keyspace = cluster.map.keyspaces[&KeyspaceId::FIRST].clone();
     (keyspace.source, keyspace.sequencer) = (RevisionSource::Sequenced, Some(SEQUENCER));
     let sequencer = ShardRecord {
         sequencer: true,
@@ -359,7 +359,7 @@ fn sequence(cluster: &mut Cluster) {
         ..cluster.map.counters
     };
     cluster.change_map(MetaChange {
-        keyspaces: [(KeyspaceId::DEFAULT, Some(keyspace))].into(),
+        keyspaces: [(KeyspaceId::FIRST, Some(keyspace))].into(),
         shards: [(SEQUENCER, Some(sequencer))].into(),
         counters: Some(counters),
         ..MetaChange::default()
@@ -640,7 +640,7 @@ fn changes_are_read_where_no_socket_waits_for_it() {
 fn a_feed_ends_some_time_after_its_last_watch() {
     let mut cluster = Cluster::new();
     let layer = cluster.layer(true);
-    let mut session = KeyspaceRouter::new(KeyspaceId::DEFAULT, &layer).watch();
+    let mut session = KeyspaceRouter::new(KeyspaceId::FIRST, &layer).watch();
     session.create(WatchId(1), all_keys(None));
     cluster.updates(&mut session, 60 * SECOND);
     assert_eq!(layer.watches.feeds().len(), 1);

@@ -175,13 +175,13 @@ mod tests {
             .zip(1..)
             .map(|(name, reads)| {
                 let key = Bytes::from(format!("/sessions/{name}-token-4711"));
-                ((KeyspaceId::DEFAULT, key), RequestRate { reads, writes: 0 })
+                ((KeyspaceId::FIRST, key), RequestRate { reads, writes: 0 })
             });
         let window = LoadWindow {
             keys: keys.collect(),
             ..LoadWindow::default()
         };
-        let median = window.median(KeyspaceId::DEFAULT, &Span::default()).unwrap();
-        assert_eq!(window.separator(KeyspaceId::DEFAULT, median), "/sessions/c");
+        let median = window.median(KeyspaceId::FIRST, &Span::default()).unwrap();
+        assert_eq!(window.separator(KeyspaceId::FIRST, median), "/sessions/c");
     }
 }

@@ -24,9 +24,9 @@ pub(crate) const EVACUATE_LABEL: &str = "evacuate";
 pub struct KeyspaceId(pub u32);
 
 impl KeyspaceId {
-    /// The keyspace that every cluster starts with.
-    pub const DEFAULT: Self = Self(1);
-    /// Its name.
+    /// The keyspace that every cluster starts with. It has [`Self::DEFAULT_NAME`] until a load replaces it.
+    pub const FIRST: Self = Self(1);
+    /// The name of the keyspace that every cluster has.
     pub const DEFAULT_NAME: &str = "default";
 }
 
@@ -69,7 +69,7 @@ pub struct FeatureLevel(u32);
 impl FeatureLevel {
     /// That of 0.1.1, the earliest release beside which a member runs. Volumes may have lower ones.
     pub const OLDEST_PEER: Self = Self(7);
-    /// Tenants are closed to credentials and host names that are not theirs. The first level that a cluster
+    /// Tenants are closed to credentials and host names that are not theirs, and a load can replace `default`. The first level that a cluster
     /// [records](crate::meta::tenants::TenantRows::level).
     pub const CLOSED: Self = Self(8);
     /// That of this release.
@@ -161,6 +161,12 @@ pub struct KeyspaceRecord {
 }
 
 impl KeyspaceRecord {
+    /// Whether it has the name `default`.
+    #[must_use]
+    pub fn is_default(&self) -> bool {
+        self.name == KeyspaceId::DEFAULT_NAME
+    }
+
     /// The declared number of shards. Both bounds are equal if it is fixed.
     #[must_use]
     pub fn declared_shards(&self) -> ShardBounds {

@@ -23,6 +23,13 @@ pub struct Counters {
     pub next_keyspace: u32,
     /// Next id of an operation.
     pub next_operation: u64,
+    /// How many ids of keyspaces have gone to loads of `default`.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub default_loads: u32,
+}
+
+fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
 
 /// Rows to write (`Some`) and to remove (`None`), all in one transaction.

@@ -271,7 +271,7 @@ impl MetaState {
             state: KeyspaceState::Active,
         };
         let shard = ShardRecord {
-            keyspace: KeyspaceId::DEFAULT,
+            keyspace: KeyspaceId::FIRST,
             span: keyspace.partitioning.whole(),
             // A group that was never given a shard range owns everything, at epoch 0.
             epoch: 0,
@@ -281,13 +281,13 @@ impl MetaState {
         };
         Ok(MetaChange {
             members: members.iter().map(|(id, record)| (*id, Some(record.clone()))).collect(),
-            keyspaces: BTreeMap::from([(KeyspaceId::DEFAULT, Some(keyspace))]),
+            keyspaces: BTreeMap::from([(KeyspaceId::FIRST, Some(keyspace))]),
             shards: BTreeMap::from([(GroupId::FIRST_SHARD, Some(shard))]),
             operations: BTreeMap::new(),
             counters: Some(Counters {
                 next_group: GroupId::FIRST_SHARD.0 + 1,
-                next_keyspace: KeyspaceId::DEFAULT.0 + 1,
-                next_operation: 1,
+                next_keyspace: KeyspaceId::FIRST.0 + 1,
+                ..self.counters
             }),
         })
     }
@@ -374,7 +374,7 @@ impl MetaState {
         let (id, record) = self
             .keyspace(name)
             .ok_or_else(|| MetaError::NoKeyspace { name: name.to_owned() })?;
-        if id == KeyspaceId::DEFAULT {
+        if record.is_default() {
             return Err(invalid(
                 "name",
                 format!("keyspace {name:?} is the cluster's own and cannot be dropped"),

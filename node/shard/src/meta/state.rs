@@ -112,8 +112,9 @@ impl Default for MetaState {
             operations: BTreeMap::new(),
             counters: Counters {
                 next_group: GroupId::FIRST_SHARD.0,
-                next_keyspace: KeyspaceId::DEFAULT.0,
+                next_keyspace: KeyspaceId::FIRST.0,
                 next_operation: 1,
+                default_loads: 0,
             },
         }
     }
@@ -167,6 +168,7 @@ impl MetaState {
             next_group,
             next_keyspace,
             next_operation,
+            ..
         } = self.counters;
         for (group, shard) in &self.shards {
             if group.0 >= next_group {
@@ -235,6 +237,25 @@ impl MetaState {
     pub fn keyspace(&self, name: &str) -> Option<(KeyspaceId, &KeyspaceRecord)> {
         let found = self.keyspaces.iter().find(|(_, record)| record.name == name);
         found.map(|(id, record)| (*id, record))
+    }
+
+    /// The keyspace that has the name `default`, also before the first map.
+    #[must_use]
+    pub fn default_keyspace(&self) -> KeyspaceId {
+        let found = self.keyspace(KeyspaceId::DEFAULT_NAME);
+        found.map_or(KeyspaceId::FIRST, |(id, _)| id)
+    }
+
+    /// Whether a keyspace has the name `default`.
+    #[must_use]
+    pub fn is_default(&self, id: KeyspaceId) -> bool {
+        self.keyspaces.get(&id).is_some_and(KeyspaceRecord::is_default)
+    }
+
+    /// Whether there has been a keyspace of another name than `default`.
+    #[must_use]
+    pub fn has_had_tenants(&self) -> bool {
+        self.counters.next_keyspace > KeyspaceId::FIRST.0 + 1 + self.counters.default_loads
     }
 
     /// The shards of a keyspace, without its sequencer, ordered by span.

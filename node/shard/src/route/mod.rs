@@ -275,7 +275,7 @@ mod tests {
         let mut map = MetaState::default();
         let members = BTreeMap::from([(MemberId(1), MemberRecord::default())]);
         map.apply(&map.initial_map(&members).unwrap());
-        let mut table = RouteTable::all(&map).remove(&KeyspaceId::DEFAULT).unwrap();
+        let mut table = RouteTable::all(&map).remove(&KeyspaceId::FIRST).unwrap();
         let (a, b) = (Bytes::from_static(b"a"), Bytes::from_static(b"b"));
         let mut txns = vec![Txn::default()];
         let mut commands = vec![Command::Compact(Revision(7))];

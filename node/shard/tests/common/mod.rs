@@ -25,13 +25,13 @@ pub fn table(partitioning: Partitioning, cuts: &[Bytes]) -> RouteTable {
     let members = BTreeMap::from([(MemberId(1), MemberRecord::default())]);
     let change = state.initial_map(&members).unwrap();
     state.apply(&change);
-    let record = state.keyspaces[&KeyspaceId::DEFAULT].clone();
+    let record = state.keyspaces[&KeyspaceId::FIRST].clone();
     let record = KeyspaceRecord {
         partitioning,
         source: RevisionSource::Sequenced,
         ..record
     };
-    state.keyspaces.insert(KeyspaceId::DEFAULT, record);
+    state.keyspaces.insert(KeyspaceId::FIRST, record);
     let first = state.shards.remove(&GroupId::FIRST_SHARD).unwrap();
     let mut cuts: Vec<_> = cuts
         .iter()
@@ -54,7 +54,7 @@ pub fn table(partitioning: Partitioning, cuts: &[Bytes]) -> RouteTable {
         state.shards.insert(group, shard);
     }
     state.counters.next_group = FIRST.0 + 1;
-    RouteTable::all(&state).remove(&KeyspaceId::DEFAULT).unwrap()
+    RouteTable::all(&state).remove(&KeyspaceId::FIRST).unwrap()
 }
 
 /// One state machine, with entries applied one after another.

@@ -55,7 +55,7 @@ fn heat(world: &mut World, keys: Range<u64>) {
 }
 
 fn shards(world: &World) -> usize {
-    world.meta.shards_of(KeyspaceId::DEFAULT).len()
+    world.meta.shards_of(KeyspaceId::FIRST).len()
 }
 
 /// Six members whose shards have followed a hot prefix.
@@ -104,7 +104,7 @@ fn equal_shards_are_spread_exactly_and_stay_under_even_load() {
     for seed in 0..amount(2, 20) {
         for count in [9, 27] {
             let mut world = cluster(seed, 9, &equal(count));
-            let all = world.meta.shards_of(KeyspaceId::DEFAULT);
+            let all = world.meta.shards_of(KeyspaceId::FIRST);
             for member in world.members.keys() {
                 let held = all.iter().filter(|(_, shard)| shard.replicas.contains(member));
                 let led = all
@@ -135,7 +135,7 @@ fn equal_shards_are_spread_exactly_and_stay_under_even_load() {
 #[test]
 fn a_fixed_number_of_shards_is_placed_by_load_also_after_pauses_and_elections() {
     let mut world = cluster(1, 6, &equal(12));
-    let all = world.meta.shards_of(KeyspaceId::DEFAULT);
+    let all = world.meta.shards_of(KeyspaceId::FIRST);
     let on_first = (0..)
         .zip(all)
         .filter(|(_, (_, shard))| shard.replicas.contains(&MemberId(1)));
@@ -238,7 +238,7 @@ fn nothing_is_merged_while_a_member_reports_no_load() {
     run(&mut world, 400);
     assert_eq!(shards(&world), count);
     // An old scheduler reads the row without its bounds.
-    world.meta.keyspaces.get_mut(&KeyspaceId::DEFAULT).unwrap().shard_bounds = None;
+    world.meta.keyspaces.get_mut(&KeyspaceId::FIRST).unwrap().shard_bounds = None;
     stays(&mut world, 10);
     wish(&mut world, "default", &bounded(1, 16));
     world.traffic().old_member = None;
@@ -277,7 +277,7 @@ fn large_shards_are_split_and_not_merged_although_they_are_cold() {
 fn bytes_are_balanced_where_counts_are_equal() {
     let mut world = cluster(1, 6, &equal(12));
     world.key_bytes = 1 << 30;
-    let all = world.meta.shards_of(KeyspaceId::DEFAULT);
+    let all = world.meta.shards_of(KeyspaceId::FIRST);
     let mut large = Vec::new();
     for (group, shard) in all
         .into_iter()
@@ -346,7 +346,7 @@ fn a_hashed_range_needs_all_slots_unless_it_stays_under_one_prefix() {
         let mut reservoir = RequestReservoir::default();
         reservoir.take(&world.meta, world.now);
         let extent = RequestExtent::Until(end.into());
-        reservoir.offer_with_extent(KeyspaceId::DEFAULT, b"/a/", Some(&extent), false, 1, 0);
+        reservoir.offer_with_extent(KeyspaceId::FIRST, b"/a/", Some(&extent), false, 1, 0);
         let sample = reservoir.take(&world.meta, world.now.after(Duration::from_secs(1)));
         assert_eq!(sample.requests[0].extent, expected, "{end}");
     }

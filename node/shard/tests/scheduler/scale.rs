@@ -74,7 +74,7 @@ impl Cluster {
             (1..=member_count()).map(|id| (MemberId(id), record(id))).collect();
         let change = state.initial_map(&members).unwrap();
         state.apply(&change);
-        let keyspace: &mut KeyspaceRecord = state.keyspaces.get_mut(&KeyspaceId::DEFAULT).unwrap();
+        let keyspace: &mut KeyspaceRecord = state.keyspaces.get_mut(&KeyspaceId::FIRST).unwrap();
         keyspace.shards = u32::try_from(shard_count()).unwrap();
         keyspace.replicas = Some(u32::try_from(REPLICAS).unwrap());
         keyspace.source = RevisionSource::Sequenced;
@@ -92,7 +92,7 @@ impl Cluster {
         });
         for (group, replicas) in &placed {
             let shard = ShardRecord {
-                keyspace: KeyspaceId::DEFAULT,
+                keyspace: KeyspaceId::FIRST,
                 span: Span {
                     start: if group.0 == 1 { Bytes::new() } else { boundary(group.0) },
                     end: (group.0 < shard_count()).then(|| boundary(group.0 + 1)),

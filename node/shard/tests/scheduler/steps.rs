@@ -26,7 +26,7 @@ fn stop(world: &World, member: u64) -> Result<(), Unstoppable> {
 fn pending(world: &World) -> Vec<String> {
     let plan = schedule(&world.meta, &world.observed, world.now, &world.limits);
     let keyspace =
-        |pending: &&althing_shard::scheduler::Pending| pending.subject == Subject::Keyspace(KeyspaceId::DEFAULT);
+        |pending: &&althing_shard::scheduler::Pending| pending.subject == Subject::Keyspace(KeyspaceId::FIRST);
     plan.pending
         .iter()
         .filter(keyspace)
@@ -191,7 +191,7 @@ fn the_sequencer_of_shards_with_read_leases_has_one_too() {
         };
         wish(&mut world, "default", &spec);
         world.settle(ROUNDS_MAX);
-        let sequencer = world.meta.keyspaces[&KeyspaceId::DEFAULT].sequencer.unwrap();
+        let sequencer = world.meta.keyspaces[&KeyspaceId::FIRST].sequencer.unwrap();
         let seen = &world.groups[&sequencer].now().reads;
         assert_eq!((seen.mode, &seen.responders), (wanted, &Responders::None));
         assert_eq!(world.groups[&GroupId::FIRST_SHARD].now().reads, reads);
@@ -211,7 +211,7 @@ fn named_keys_are_cut_first_and_kept_longest() {
     world.settle(ROUNDS_MAX);
     world.check_rest();
     let starts = |world: &World| -> Vec<Bytes> {
-        let shards = world.meta.shards_of(KeyspaceId::DEFAULT);
+        let shards = world.meta.shards_of(KeyspaceId::FIRST);
         shards.iter().map(|(_, shard)| shard.span.start.clone()).collect()
     };
     assert_eq!(starts(&world), vec![key(""), key("050"), key("150")]);
@@ -495,7 +495,7 @@ fn a_shard_that_waits_for_its_merge_is_where_the_map_says() {
     wish(&mut world, "default", &spec(2, Some(2)));
     world.settle(ROUNDS_MAX);
     let replicas = |world: &World| -> Vec<Vec<MemberId>> {
-        let shards = world.meta.shards_of(KeyspaceId::DEFAULT);
+        let shards = world.meta.shards_of(KeyspaceId::FIRST);
         shards.into_iter().map(|(_, record)| record.replicas.clone()).collect()
     };
     let before = replicas(&world);
@@ -507,7 +507,7 @@ fn a_shard_that_waits_for_its_merge_is_where_the_map_says() {
     }
     assert!(!world.meta.operations.is_empty(), "it waits");
     assert_eq!(replicas(&world), [before[0].clone(), before[0].clone()]);
-    for (group, record) in world.meta.shards_of(KeyspaceId::DEFAULT) {
+    for (group, record) in world.meta.shards_of(KeyspaceId::FIRST) {
         let config = &world.groups[&group].now().config;
         assert!(
             config.voters.iter().eq(&record.replicas),
@@ -544,13 +544,13 @@ fn a_keyspace_is_full_from_its_quota_on_until_it_holds_clearly_less_and_that_is_
     world.settle(ROUNDS_MAX);
     world.clients = false;
     let held = |world: &World| -> u64 {
-        let shards = world.meta.shards_of(KeyspaceId::DEFAULT);
+        let shards = world.meta.shards_of(KeyspaceId::FIRST);
         let data = shards
             .iter()
             .map(|(group, _)| 100 * world.groups[group].now().data.len() as u64);
         data.sum()
     };
-    let full = |world: &World| world.meta.keyspaces[&KeyspaceId::DEFAULT].full;
+    let full = |world: &World| world.meta.keyspaces[&KeyspaceId::FIRST].full;
     let quota = |world: &mut World, quota_bytes| {
         let spec = KeyspaceSpec {
             quota_bytes: Some(quota_bytes),
@@ -591,9 +591,9 @@ fn all_shards_retain_the_history_that_the_map_notes_and_hardly_any_without_room(
             let _ = world.step();
         }
         world.settle(ROUNDS_MAX);
-        let past = world.meta.keyspaces[&KeyspaceId::DEFAULT].retained.as_ref().unwrap();
+        let past = world.meta.keyspaces[&KeyspaceId::FIRST].retained.as_ref().unwrap();
         let first = past.marks[0];
-        for (group, _) in world.meta.shards_of(KeyspaceId::DEFAULT) {
+        for (group, _) in world.meta.shards_of(KeyspaceId::FIRST) {
             let retained = world.groups[&group].now().retained;
             assert_eq!(retained, Some(Revision(first.revision)), "shard {group}");
         }
@@ -609,7 +609,7 @@ fn all_shards_retain_the_history_that_the_map_notes_and_hardly_any_without_room(
     for _ in 0..200 {
         let _ = world.step();
     }
-    let past = world.meta.keyspaces[&KeyspaceId::DEFAULT].retained.as_ref().unwrap();
+    let past = world.meta.keyspaces[&KeyspaceId::FIRST].retained.as_ref().unwrap();
     let age = world.now.0 / 1_000_000_000 - past.marks[0].time;
     assert!(age >= 60, "{age}");
     world.flip(MemberId(2));

@@ -40,7 +40,7 @@ impl World {
                 let (key, extent) = (key(number), traffic.extent.map(|extent| extent(number)));
                 let random = self.random(1 << 31) as u32;
                 reservoir.offer_with_extent(
-                    KeyspaceId::DEFAULT,
+                    KeyspaceId::FIRST,
                     key.as_bytes(),
                     extent.as_ref(),
                     !traffic.reads,
@@ -57,7 +57,7 @@ impl World {
     /// The work of the busiest member over the mean, from the keys themselves and not from samples.
     pub(crate) fn imbalance(&self) -> f64 {
         let traffic = self.traffic.as_ref().unwrap();
-        let table = &RouteTable::all(&self.meta)[&KeyspaceId::DEFAULT];
+        let table = &RouteTable::all(&self.meta)[&KeyspaceId::FIRST];
         let mut work = BTreeMap::<MemberId, f64>::new();
         for range in &traffic.ranges {
             for number in range.clone() {

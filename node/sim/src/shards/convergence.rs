@@ -16,7 +16,7 @@ impl World {
             self.check_first_voters(plan, state);
         }
         self.check_kept_voters(plan, state);
-        let is_other = |keyspace: KeyspaceId| keyspace != KeyspaceId::DEFAULT;
+        let is_other = |keyspace: KeyspaceId| keyspace != KeyspaceId::FIRST;
         let shards = state.shards.iter();
         let others = shards.filter(|(_, shard)| shard.sequencer || is_other(shard.keyspace));
         self.others.extend(others.map(|(group, _)| *group));
@@ -80,8 +80,8 @@ impl World {
         if let Some((id, operation)) = map.operations.first_key_value() {
             return Err(format!("operation {id} is under way: {operation:?}"));
         }
-        let keyspace = map.keyspaces.get(&KeyspaceId::DEFAULT).ok_or("there is no keyspace")?;
-        let shards = map.shards_of(KeyspaceId::DEFAULT).len();
+        let keyspace = map.keyspaces.get(&KeyspaceId::FIRST).ok_or("there is no keyspace")?;
+        let shards = map.shards_of(KeyspaceId::FIRST).len();
         // There may be too few keys for all splits.
         if shards > keyspace.shards as usize {
             return Err(format!("there are {shards} shards and {} are wanted", keyspace.shards));
@@ -119,7 +119,7 @@ impl World {
         };
         // Panics if the shards leave a gap or overlap.
         let tables = RouteTable::all(&map);
-        let Some(table) = tables.get(&KeyspaceId::DEFAULT) else {
+        let Some(table) = tables.get(&KeyspaceId::FIRST) else {
             return self.violation("the keyspace no longer has a route table".to_owned());
         };
         self.counts.shards += table.shards().len() as u64;

@@ -108,7 +108,7 @@ impl ScriptedCluster {
 
     fn routes(&self, machine: usize) -> Arc<RouteTable> {
         let map = self.shell(machine).layer.shard_maps.current();
-        Arc::clone(map.table(KeyspaceId::DEFAULT).unwrap())
+        Arc::clone(map.table(KeyspaceId::FIRST).unwrap())
     }
 
     fn sequencer(&self) -> GroupId {

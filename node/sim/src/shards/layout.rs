@@ -110,7 +110,7 @@ impl ShardLayout {
             let mut replicas: Vec<MemberId> = machines.iter().map(|machine| members[*machine]).collect();
             replicas.sort_unstable();
             let record = ShardRecord {
-                keyspace: KeyspaceId::DEFAULT,
+                keyspace: KeyspaceId::FIRST,
                 span: shard_range.span.clone(),
                 epoch: shard_range.epoch,
                 replicas,

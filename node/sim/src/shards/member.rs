@@ -77,7 +77,7 @@ impl Shell {
         Self {
             scheduler: Scheduler::new(&layer, limits),
             replicas: ReplicaService::new(Arc::clone(&layer)),
-            keyspace: KeyspaceRouter::new(KeyspaceId::DEFAULT, &layer),
+            keyspace: KeyspaceRouter::new(KeyspaceId::FIRST, &layer),
             routers: RefCell::default(),
             node,
             layer,

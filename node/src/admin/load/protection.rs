@@ -22,14 +22,6 @@ pub(super) async fn of_keyspace(
     })
 }
 
-/// Refuses to open a keyspace whose keys needed a login, unless it is protected.
-pub(super) async fn check(context: &Context, map: TenantMap<'_>, id: KeyspaceId) -> Result<(), ApiError> {
-    if of_keyspace(context, map, id).await?.is_protected {
-        return Ok(());
-    }
-    Err(refuse(ProblemReason::Invalid, OPEN_KEYSPACE))
-}
-
 /// Whether a load gets the users of the keyspace that it replaces, by whether each has authentication on.
 fn keeps_users(is_rollback: bool, present: bool, loaded: bool) -> bool {
     if present == loaded { is_rollback } else { present }
@@ -46,8 +38,8 @@ pub(in crate::admin) async fn settle(context: &Context, map: TenantMap<'_>, id: 
             staged.copy_users(&replaced).await.map_err(|error| refused(&error))?;
         }
     }
-    if load.needs_login {
-        check(context, map, id).await?;
+    if load.needs_login && !of_keyspace(context, map, id).await?.is_protected {
+        return Err(refuse(ProblemReason::Invalid, OPEN_KEYSPACE));
     }
     Ok(())
 }

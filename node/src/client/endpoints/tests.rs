@@ -114,7 +114,7 @@ impl Keyspace for Numbered {
 
 /// Endpoints at an address that no other test has.
 struct Harness {
-    endpoints: Endpoints<fn(u32) -> Arc<dyn Keyspace>>,
+    endpoints: Endpoints,
     ip: IpAddr,
     main: u16,
     tasks: Vec<JoinHandle<()>>,
@@ -132,14 +132,19 @@ impl Harness {
     async fn new(ip: [u8; 4]) -> Self {
         let ip = IpAddr::from(ip);
         let keyspace: fn(u32) -> Arc<dyn Keyspace> = |id| Arc::new(Numbered(id));
-        let metrics = Arc::new(Metrics::new(String::new()));
-        let observer = Arc::new(RequestObserver::new(
+        let metrics = Arc::new(crate::telemetry::metrics::Metrics::new(String::new()));
+        let observer = Arc::new(crate::telemetry::RequestObserver::new(
             Arc::clone(&metrics),
             crate::telemetry::Tracer::default(),
         ));
-        let settings = ServerSettings::default();
-        let (default, _) = althing_api::server(keyspace(DEFAULT), settings.clone(), Arc::new(())).await;
-        let virtual_hosts = VirtualHosts::new(default.clone());
+        let servers = ServerFactory {
+            keyspace: Box::new(move |_, id| keyspace(id.0)),
+            settings: althing_api::ServerSettings::default(),
+            observer,
+            metrics,
+        };
+        let default = DefaultEndpoint::new(&servers, KeyspaceId(DEFAULT)).await;
+        let virtual_hosts = VirtualHosts::new(default.server.clone());
         let (port_service, open) = PortService::by_name(virtual_hosts.clone());
         let (worker_queue, arrivals) = mpsc::channel(8);
         let client_slots = Arc::new(ConnectionSlots::new(8));
@@ -160,20 +165,15 @@ impl Harness {
         ];
         let config = EndpointConfig {
             virtual_hosts,
-            default,
-            default_id: DEFAULT,
             ip,
             tls: None,
             worker_queues: vec![worker_queue],
             client_slots,
             tenants: Arc::default(),
-            settings,
-            observer,
-            metrics,
             reconnect_delay: Duration::ZERO,
         };
         Self {
-            endpoints: Endpoints::new(config, keyspace),
+            endpoints: Endpoints::new(config, servers, default),
             ip,
             main,
             tasks,

@@ -53,7 +53,7 @@ mod tests {
             (1_000, true, Some(60), true),
         ] {
             let unserved = [UnservedReplica {
-                keyspace: KeyspaceId::DEFAULT,
+                keyspace: KeyspaceId::FIRST,
                 is_led,
                 reason: String::new(),
             }];

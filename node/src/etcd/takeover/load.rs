@@ -24,7 +24,7 @@ use tokio::task::block_in_place;
 
 /// Ends when the keyspace has etcd's data, and this member knows its users.
 pub(super) async fn complete(node: &Node, scheduler: &Scheduler, data: &EtcdData, dir: &Path) -> io::Result<()> {
-    let router = KeyspaceRouter::new(KeyspaceId::DEFAULT, &node.layer);
+    let router = KeyspaceRouter::new(KeyspaceId::FIRST, &node.layer);
     let loads = persist(dir, || is_chosen(node, scheduler)).await?;
     if loads && persist(dir, || begin(node, &router, scheduler)).await {
         load(node, &router, scheduler, data, dir).await?;
@@ -47,7 +47,7 @@ async fn begin(node: &Node, router: &KeyspaceRouter<Member>, scheduler: &Schedul
     let state = scheduler.state().await?;
     let record = state
         .keyspaces
-        .get(&KeyspaceId::DEFAULT)
+        .get(&KeyspaceId::FIRST)
         .ok_or("there is no shard map yet")?;
     if !record.loading {
         match router.begin_load().await {
@@ -64,7 +64,7 @@ async fn begin(node: &Node, router: &KeyspaceRouter<Member>, scheduler: &Schedul
     }
     let shard_map = node.layer.shard_maps.fresh().await;
     shard_map
-        .table(KeyspaceId::DEFAULT)
+        .table(KeyspaceId::FIRST)
         .filter(|table| table.loading)
         .ok_or("the shard map is not current")?;
     Ok(true)

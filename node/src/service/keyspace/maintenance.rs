@@ -17,7 +17,6 @@ use althing_routing::limits::tenants::memory::{MemoryAccount, Reservation};
 use althing_routing::platform::Replicas;
 use althing_routing::replicas::member_info::{Addresses, MemberInfo, with_port};
 use althing_routing::rpc::replica_command::{ReplicaCommand, StepDto};
-use althing_shard::map::KeyspaceId;
 use althing_store::ops::OpError;
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,7 +65,7 @@ impl RoutedKeyspace {
         let shard_map = self.layer.shard_maps.current();
         let record = shard_map.state.keyspaces.get(&self.id);
         let quota = record.and_then(|record| record.quota_bytes);
-        let quota = quota.or(self.member.quota_bytes.filter(|_| self.id == KeyspaceId::DEFAULT));
+        let quota = quota.or(self.member.quota_bytes.filter(|_| self.is_default));
         quota.unwrap_or_else(|| on_disk.saturating_add(self.member.volume.free_for_clients()))
     }
 
@@ -113,9 +112,8 @@ impl RoutedKeyspace {
         consistency: Consistency,
     ) -> Result<(Header, Vec<MemberEntry>), KeyspaceError> {
         // A tenant's clients only look for endpoints, and go on without the meta group.
-        let is_degraded = self.id != KeyspaceId::DEFAULT
-            && self.member.peer_health.lacks_meta_group()
-            && self.member.health.serves(self.id);
+        let is_degraded =
+            !self.is_default && self.member.peer_health.lacks_meta_group() && self.member.health.serves(self.id);
         // Members are not keys: only a responder of everything, or the leader, may answer for itself.
         if consistency == Consistency::Linearizable && !is_degraded {
             self.catch_up_members().await?;
@@ -129,7 +127,7 @@ impl RoutedKeyspace {
                 // A Unix socket is for all keyspaces, and has no port.
                 info.client_urls.retain(|url| !url.starts_with("unix"));
                 info.client_urls.iter_mut().for_each(|url| *url = with_port(url, port));
-            } else if self.id != KeyspaceId::DEFAULT {
+            } else if !self.is_default {
                 // They lead to the default keyspace.
                 info.client_urls.clear();
             }

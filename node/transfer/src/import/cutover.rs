@@ -1,28 +1,19 @@
 //! Keeps writes from staying behind in the etcd, or finds those that have.
 
-use std::cell::{Cell, OnceCell};
-use std::rc::Rc;
 use std::time::Duration;
 
-use althing_admin::staging::LoadPhase;
 use althing_admin::transfer::TransferReport;
 use althing_backup::source::etcd::EtcdSource;
 use althing_backup::source::fence::{EtcdFence, FenceError};
-use althing_backup::source::lease_keeper::LeaseKeeper;
-use althing_backup::target::admin::AdminTarget;
-use althing_backup::target::stage::Stage;
-use althing_backup::work::import::Import;
-use althing_backup::{BackupError, Change, Revision, Source};
+use althing_backup::{Change, Revision, Source};
 use tokio::sync::watch;
 use tokio::time::timeout;
-use tracing::{info, warn};
+use tracing::warn;
 
-use crate::destination::Destination;
 use crate::error::TransferError;
 
-/// With the cancellation of the load, shorter than a pod's grace period.
+/// Shorter than a pod's grace period.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(15);
-const TARGET_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) const FOREIGN_FENCE: &str = "the etcd is fenced by another command, and stays so; only if no keyspace serves its keys, \
      and none is to, run the etcdctl commands that were printed when it was fenced";
@@ -40,22 +31,6 @@ impl From<FenceError> for TransferError {
     }
 }
 
-/// The fence of an import. It outlives the import's future, so that a signal lifts it too.
-#[derive(Default)]
-pub(crate) struct FenceGuard {
-    fence: OnceCell<EtcdFence>,
-    /// The keyspace, and its [`target_state`] when the fence was raised.
-    target: OnceCell<(AdminTarget, Option<(u32, bool)>)>,
-    lease_keeper: OnceCell<LeaseKeeper>,
-    is_switching: Cell<bool>,
-    stage: OnceCell<Rc<Stage>>,
-}
-
-/// Changes when any load into the keyspace begins to serve.
-async fn target_state(target: &AdminTarget) -> Result<Option<(u32, bool)>, BackupError> {
-    Ok(target.status().await?.map(|status| (status.id, status.loading)))
-}
-
 pub(crate) async fn raise_checked(fence: &EtcdFence) -> Result<(), TransferError> {
     fence.raise().await?;
     let why =
@@ -67,10 +42,6 @@ pub(crate) async fn raise_checked(fence: &EtcdFence) -> Result<(), TransferError
         .ok_or_else(|| TransferError::new(why))
 }
 
-fn undo_lines(fence: &EtcdFence) -> String {
-    fence.undo_commands().join("\n    ")
-}
-
 /// What to say before the first change: a command that is killed may leave nothing else.
 pub(crate) fn announcement(fence: &EtcdFence) -> String {
     if fence.is_redundant() {
@@ -78,65 +49,8 @@ pub(crate) fn announcement(fence: &EtcdFence) -> String {
     }
     format!(
         "fences the etcd; to undo that, run this with its endpoint and login:\n    {}",
-        undo_lines(fence)
+        fence.undo_commands().join("\n    ")
     )
-}
-
-impl FenceGuard {
-    pub(crate) async fn raise(
-        &self,
-        source: &EtcdSource,
-        work: &Import<'_>,
-        target: AdminTarget,
-    ) -> Result<(), TransferError> {
-        let state = target_state(&target).await?;
-        self.target.get_or_init(|| (target, state));
-        let fence = EtcdFence::plan(source).await?;
-        let fence = self.fence.get_or_init(|| fence);
-        self.lease_keeper
-            .get_or_init(|| LeaseKeeper::start(source, work.leases(), work.through()));
-        info!("{}", announcement(fence));
-        raise_checked(fence).await
-    }
-
-    /// Call this before the step after which the keyspace may serve.
-    pub(crate) fn begin_switch(&self, destination: &Destination) {
-        self.is_switching.set(true);
-        if let Destination::Staged(stage) = destination {
-            self.stage.get_or_init(|| Rc::clone(stage));
-        }
-    }
-
-    /// After a failure: lifts the fence if the keyspace will certainly not serve. Returns what has become of the etcd.
-    pub(crate) async fn end(&self) -> Option<String> {
-        let fence = self.fence.get()?;
-        let phase = self.stage.get().and_then(|stage| Some(stage.status()?.phase));
-        let (target, before) = self.target.get()?;
-        // Another import may have relied on this fence.
-        let has_switched =
-            matches!(timeout(TARGET_TIMEOUT, target_state(target)).await, Ok(Ok(state)) if state != *before);
-        let is_in_doubt = self.is_switching.get() && !matches!(phase, Some(LoadPhase::Filling | LoadPhase::Cancelled));
-        let may_serve = has_switched || is_in_doubt;
-        let lift = async {
-            fence.lift().await.ok()?;
-            fence.has_other_claim().await.ok()
-        };
-        let has_other_claim = if may_serve {
-            None
-        } else {
-            timeout(SOURCE_TIMEOUT, lift).await.ok().flatten()
-        };
-        Some(match has_other_claim {
-            _ if fence.is_redundant() => "the etcd was fenced before this command, and stays so".to_owned(),
-            _ if may_serve => format!(
-                "the etcd stays fenced, because the keyspace may serve; only if it does not, run\n    {}",
-                undo_lines(fence)
-            ),
-            Some(false) => "the fence is lifted, and the etcd takes writes again".to_owned(),
-            Some(true) => FOREIGN_FENCE.to_owned(),
-            None => format!("the fence could not be lifted; run\n    {}", undo_lines(fence)),
-        })
-    }
 }
 
 /// The changes at the source after a revision, but for the expiry of leases.

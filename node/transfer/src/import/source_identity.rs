@@ -16,8 +16,6 @@ pub(crate) struct SourceIdentity<'a> {
     pub(crate) cluster: String,
     pub(crate) witness: Option<Witness>,
     pub(crate) through: i64,
-    /// How to begin anew.
-    pub(crate) advice: &'a str,
 }
 
 impl SourceIdentity<'_> {
@@ -27,10 +25,9 @@ impl SourceIdentity<'_> {
             is_other = witness.contradicts(self.source, self.through).await?;
         }
         if is_other {
-            return Err(TransferError::new(format!(
-                "another etcd answers at this address than the one that the import has read\n  check the address, and {}",
-                self.advice
-            )));
+            return Err(TransferError::new(
+                "another etcd answers at this address than the one that the import has read\n  check the address, and run the command again: it begins anew",
+            ));
         }
         Ok(())
     }

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use althing_admin::migration::{MigrationProgress, MoverPhase, PreparationAction, SwitchRequest};
+use althing_admin::migration::{MigrationProgress, MoverPhase, SwitchRequest};
 use althing_admin::staging::StageRequest;
 use althing_admin::tenants::OrderState;
 use althing_backup::source::etcd::EtcdSource;
 use althing_backup::target::stage::Stage;
 use althing_backup::work::Progress;
-use althing_backup::work::import::Import;
-use althing_backup::{Revision, Source};
+use althing_backup::work::compare::Compared;
+use althing_backup::work::import::{Import, Place};
+use althing_backup::{BackupError, Revision, Source};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -19,8 +20,8 @@ use super::Migration;
 use super::catch_up::{CatchUpLimit, CatchUpVerdict};
 use crate::error::TransferError;
 use crate::import::examination::Examination;
-use crate::import::same_keys;
 use crate::import::source_identity::SourceIdentity;
+use crate::resume_file::ResumeFile;
 use crate::stages::{new_key, open_stage};
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
@@ -40,6 +41,34 @@ pub(super) fn describe(phase: MoverPhase) -> &'static str {
     }
 }
 
+/// How a copy into an open stage is made.
+pub(super) struct CopyPlan<'a> {
+    pub(super) stage: &'a Stage,
+    /// Only an etcd has one.
+    pub(super) examination: Option<&'a Examination<'a>>,
+    /// Where it notes how far it is, and how far an interrupted one has got.
+    pub(super) resume: Option<(&'a ResumeFile, Option<Place>)>,
+    /// Whether the keys are compared before it follows.
+    pub(super) compares: bool,
+    /// Whether the switch waits until the source has had no change for a while.
+    pub(super) awaits_quiet: bool,
+    /// Whether it waits for a person to say that the source's clients are stopped.
+    pub(super) awaits_confirmation: bool,
+}
+
+impl<'a> CopyPlan<'a> {
+    pub(super) fn new(stage: &'a Stage) -> Self {
+        Self {
+            stage,
+            examination: None,
+            resume: None,
+            compares: true,
+            awaits_quiet: false,
+            awaits_confirmation: false,
+        }
+    }
+}
+
 /// A copy that has caught up, and is to switch now.
 pub(super) struct ReadyCopy<'a> {
     pub(super) work: Import<'a>,
@@ -49,14 +78,8 @@ pub(super) struct ReadyCopy<'a> {
 }
 
 impl Migration<'_> {
-    /// Returns the revision that `switch` returns, and the last progress. Only an etcd has an `examination`.
-    pub(super) async fn copy(
-        &self,
-        source: &EtcdSource,
-        mut request: StageRequest,
-        examination: Option<&Examination<'_>>,
-        switch: impl AsyncFnOnce(ReadyCopy<'_>) -> Result<Revision, TransferError>,
-    ) -> Result<(Revision, MigrationProgress), TransferError> {
+    /// Opens a stage that ends with this run.
+    pub(super) async fn open(&self, mut request: StageRequest) -> Result<Stage, TransferError> {
         (request.keyspace, request.key, request.order) = (
             self.endpoints.keyspace.clone(),
             new_key()?,
@@ -65,13 +88,21 @@ impl Migration<'_> {
         if let Some(order) = &request.order {
             self.target.record(order).await?;
         }
-        let (stage, meter, cluster) = (
-            Stage::new(self.endpoints.target()?),
-            self.frontend.meter("loading"),
-            source.head().await?.cluster,
-        );
-        let load = open_stage(&stage, &request).await?.id;
-        self.load.set(Some(load));
+        let stage = Stage::new(self.endpoints.target()?);
+        self.load.set(Some(open_stage(&stage, &request).await?.id));
+        Ok(stage)
+    }
+
+    /// Returns what `switch` returns, and the last progress.
+    pub(super) async fn copy<T>(
+        &self,
+        source: &EtcdSource,
+        plan: CopyPlan<'_>,
+        switch: impl AsyncFnOnce(ReadyCopy<'_>) -> Result<T, TransferError>,
+    ) -> Result<(T, MigrationProgress), TransferError> {
+        let (stage, examination, (notes, place)) = (plan.stage, plan.examination, plan.resume.unzip());
+        let (meter, cluster) = (self.frontend.meter("loading"), source.head().await?.cluster);
+        let load = stage.status().expect("invariant: the stage is open").id;
         let (progress, through) = (
             watch::Sender::new(MigrationProgress::default()),
             watch::Sender::new(Revision(0)),
@@ -87,37 +118,58 @@ impl Migration<'_> {
             through.send_replace(loaded.through);
             progress.send_modify(|progress| (progress.changes, progress.bytes) = (loaded.changes, loaded.bytes));
         };
-        let (witness, (permit, mut permitted)) = (Mutex::default(), watch::channel(None));
+        let (own_witness, (permit, mut permitted)) = (Mutex::default(), watch::channel(None));
+        let witness = notes.map_or(&own_witness, |notes| &notes.witness);
+        let note = |place: &Place| notes.into_iter().for_each(|notes| notes.write(place));
+        let identity = |through: i64| SourceIdentity {
+            source,
+            cluster: cluster.clone(),
+            witness: witness.lock().clone(),
+            through,
+        };
         let steps = async {
-            let mut work = Import::begin(source, &stage, None, &report, &|_| {}).await?;
-            work.keep_witness(&witness);
-            work.keys().await?;
-            if !request.is_move {
-                self.target.prepare(PreparationAction::CheckQuota(load)).await?;
+            let place = place.flatten();
+            if let Some(place) = &place {
+                identity(place.through).check().await?;
+                info!("goes on with the interrupted import");
             }
-            enter(MoverPhase::Comparing);
-            let compared = work
-                .compare(&stage, |found| {
+            let mut work = Import::begin(source, stage, place, &report, &note)
+                .await
+                .map_err(begin_again)?;
+            work.keep_witness(witness);
+            work.keys().await.map_err(begin_again)?;
+            // A tenant that moves takes its quota along.
+            if examination.is_some() {
+                stage.check_quota().await?;
+            }
+            if plan.compares {
+                enter(MoverPhase::Comparing);
+                let compared = work.compare(stage, |found| {
                     progress.send_modify(|progress| progress.compared = found.same)
-                })
-                .await?;
-            same_keys(&compared, &self.endpoints.keyspace)?;
-            enter(MoverPhase::Following);
-            let witness = witness.lock().clone();
-            let identity = SourceIdentity {
-                source,
-                cluster,
-                witness,
-                through: work.through().0,
-                advice: "begin again",
-            };
+                });
+                same_keys(&compared.await?, &self.endpoints.keyspace)?;
+                enter(MoverPhase::Following);
+            } else {
+                progress.send_modify(|progress| progress.phase = MoverPhase::Following);
+            }
+            let identity = identity(work.through().0);
             let (mut limit, mut examined) = (CatchUpLimit::default(), None::<Instant>);
-            let needs_quiet = examination.is_some_and(|examination| !examination.etcd.fence);
+            let mut is_confirmed = !plan.awaits_confirmation;
             let order: SwitchRequest = loop {
+                let is_due = async {
+                    if !is_confirmed {
+                        info!(
+                            "all keys are here, and changes follow\n  stop the clients of the etcd, then press Enter"
+                        );
+                        self.frontend.confirmation().await;
+                    }
+                    drop(permitted.wait_for(Option::is_some).await);
+                };
                 tokio::select! {
-                    followed = work.follow(async { drop(permitted.wait_for(Option::is_some).await) }) => followed?,
+                    followed = work.follow(is_due) => followed.map_err(begin_again)?,
                     failure = identity.until_lost() => return Err(failure),
                 }
+                is_confirmed = true;
                 identity.check().await?;
                 if let Some(examination) = examination
                     && examined.is_none_or(|at| at.elapsed() > EXAMINATION_AGE_MAX)
@@ -125,16 +177,17 @@ impl Migration<'_> {
                     examination.repeat(&mut work).await?;
                     examined = Some(Instant::now());
                 }
-                let before = progress.borrow().changes;
-                if needs_quiet {
-                    work.follow(sleep(QUIET_MIN)).await?;
-                }
-                let began = Instant::now();
-                work.hurry().await?;
-                if needs_quiet && progress.borrow().changes != before {
-                    enter(MoverPhase::AwaitingQuiet);
+                if plan.awaits_quiet && !work.is_quiet_for(QUIET_MIN).await.map_err(begin_again)? {
+                    if plan.awaits_confirmation {
+                        info!("the etcd is still written to, so nothing was switched");
+                        is_confirmed = false;
+                    } else {
+                        enter(MoverPhase::AwaitingQuiet);
+                    }
                     continue;
                 }
+                let began = Instant::now();
+                work.hurry().await.map_err(begin_again)?;
                 match (limit.judge(began.elapsed()), *permitted.borrow()) {
                     (CatchUpVerdict::InTime, Some(order)) => break order,
                     (CatchUpVerdict::Late(Some(notice)), _) => info!("{}", notice),
@@ -144,19 +197,19 @@ impl Migration<'_> {
             enter(MoverPhase::Switching);
             switch(ReadyCopy {
                 work,
-                stage: &stage,
+                stage,
                 load,
                 port: order.port.or(self.request.port),
             })
             .await
         };
-        let revision = tokio::select! {
+        let switched = tokio::select! {
             biased;
             switched = Box::pin(steps) => switched?,
             failure = self.report(&progress, &permit) => return Err(failure),
             failure = measure_lag(source, &through, &progress) => return Err(failure),
         };
-        Ok((revision, *progress.borrow()))
+        Ok((switched, *progress.borrow()))
     }
 
     /// Tells the target the progress, and hears whether to switch. Ends if the load is gone before its switch.
@@ -209,5 +262,30 @@ async fn measure_lag(
             Err(_) if progress.borrow().phase == MoverPhase::Switching => {}
             Err(error) => return error.into(),
         }
+    }
+}
+
+/// Fails if any differ.
+pub(super) fn same_keys(compared: &Compared, keyspace: &str) -> Result<u64, TransferError> {
+    if compared.different == 0 {
+        return Ok(compared.same);
+    }
+    let examples = compared.examples.iter().map(|key| key.escape_ascii().to_string());
+    Err(TransferError::new(format!(
+        "{} keys of {} are not as in the source, such as {}\n  do not use it; unless another etcd has taken the address meanwhile, report this",
+        compared.different,
+        keyspace,
+        examples.collect::<Vec<_>>().join(", ")
+    )))
+}
+
+/// Adds what to do if the etcd has compacted changes before they were read, such as those after an interruption.
+fn begin_again(error: BackupError) -> TransferError {
+    if let BackupError::Compacted { after } = error {
+        TransferError::new(format!(
+            "the etcd has compacted the changes after revision {after}, which are not here yet\n  run the command again: it begins anew"
+        ))
+    } else {
+        error.into()
     }
 }

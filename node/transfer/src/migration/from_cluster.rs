@@ -16,7 +16,7 @@ use indicatif::HumanCount;
 use jiff::Timestamp;
 use serde_json::json;
 
-use super::copy::ReadyCopy;
+use super::copy::{CopyPlan, ReadyCopy};
 use super::{Migration, SwitchNote, of_other_source, report};
 use crate::endpoints::Endpoints;
 use crate::error::TransferError;
@@ -290,7 +290,8 @@ impl Migration<'_> {
             admin.depart(DepartureAction::Confirm(operation)).await?;
             Ok(revision)
         };
-        let (revision, progress) = self.copy(&source, request, None, switch).await?;
+        let stage = self.open(request).await?;
+        let (revision, progress) = self.copy(&source, CopyPlan::new(&stage), switch).await?;
         let sentence = format!(
             "{keyspace} has moved, and goes on from revision {revision}; {} keys were the same in both clusters",
             HumanCount(progress.compared)

@@ -2,26 +2,28 @@
 
 use std::time::Duration;
 
+use althing_admin::KeyspaceRequest;
 use althing_admin::migration::{MigrationProgress, PreparationAction};
-use althing_admin::staging::{FreezeRequest, StageRequest};
+use althing_admin::staging::StageRequest;
 use althing_admin::tenants::{OrderState, TenantPhase};
 use althing_admin::transfer::TransferReport;
 use althing_backup::source::etcd::EtcdSource;
 use althing_backup::source::fence::{EtcdFence, FenceRecord};
 use althing_backup::source::lease_keeper::LeaseKeeper;
+use althing_backup::work::import::Import;
 use althing_backup::{Revision, Source};
 use althing_proto::connect::Unreachable;
 use serde_json::json;
 use tracing::info;
 
-use super::copy::ReadyCopy;
+use super::copy::{CopyPlan, ReadyCopy};
 use super::{Migration, SwitchNote, of_other_source, report};
 use crate::error::{FailureKind, TransferError};
 use crate::frontend::{SILENT_ETCD, say_if_slow};
 use crate::import::EtcdOptions;
 use crate::import::cutover::{LaterWrites, announcement, raise_checked};
 use crate::import::examination::Examination;
-use crate::stages::swap_unsaved;
+use crate::stages::{KEEP_USERS, swap_unsaved};
 
 /// With the undoing of a switch, shorter than the grace period of a migration's pod.
 const FENCE_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -64,7 +66,7 @@ impl Migration<'_> {
         Ok(())
     }
 
-    pub(super) async fn import(&self, from: &EtcdOptions) -> Result<TransferReport, TransferError> {
+    pub(super) async fn move_from_etcd(&self, from: &EtcdOptions) -> Result<TransferReport, TransferError> {
         let (keyspace, state) = (&self.endpoints.keyspace, self.target.migration().await?);
         let serves = state
             .tenant
@@ -119,11 +121,13 @@ impl Migration<'_> {
 
     /// Returns the id of the keyspace, which now refuses clients.
     async fn close(&self) -> Result<u32, TransferError> {
-        let mut layout = self
-            .target
-            .status()
-            .await?
-            .map_or_else(|| self.target.request.clone(), |keyspace| keyspace.settings());
+        let mut layout = self.target.status().await?.map_or_else(
+            || KeyspaceRequest {
+                shards: 1,
+                ..KeyspaceRequest::default()
+            },
+            |keyspace| keyspace.settings(),
+        );
         layout.port = self.request.port.or(layout.port);
         Ok(self.target.close(layout, None).await?.id)
     }
@@ -142,13 +146,6 @@ impl Migration<'_> {
                 "the source is no etcd, but a keyspace of Althing\n  name its cluster, with --from-cluster or --from-admin",
             ));
         }
-        let plan_fence = async || {
-            if from.fence {
-                EtcdFence::plan(source).await
-            } else {
-                Ok(EtcdFence::recorded(source, FenceRecord::default()))
-            }
-        };
         let examination = Examination {
             source,
             etcd: from,
@@ -158,39 +155,56 @@ impl Migration<'_> {
             needs_login: examination.run().await?,
             ..StageRequest::default()
         };
-        plan_fence().await?;
+        plan_fence(from, source).await?;
 
         request.replaces = Some(self.close().await?);
-        let switch = async |ReadyCopy {
-                                mut work, stage, load, ..
-                            }: ReadyCopy<'_>| {
-            let fence = plan_fence().await?;
-            let note = json!(SwitchNote::Etcd {
-                id: head.cluster.clone(),
-                fence: fence.record()
-            })
-            .to_string();
-            self.target
-                .prepare(PreparationAction::Prepare {
-                    id: load,
-                    note,
-                    layout: None,
-                })
-                .await?;
-            if from.fence {
-                info!("{}", announcement(&fence));
-                self.lease_keeper
-                    .get_or_init(|| LeaseKeeper::start(source, work.leases(), work.through()));
-            }
-            raise_checked(&fence).await?;
-            work.hurry().await?;
-            work.finish().await?;
-            let freeze = FreezeRequest {
-                keep_users: true,
-                ..FreezeRequest::default()
-            };
-            swap_unsaved(stage, freeze, keyspace).await
+        let stage = self.open(request).await?;
+        let plan = CopyPlan {
+            examination: Some(&examination),
+            awaits_quiet: !from.fence,
+            ..CopyPlan::new(&stage)
         };
-        self.copy(source, request, Some(&examination), switch).await
+        let switch = async |ReadyCopy { mut work, load, .. }: ReadyCopy<'_>| {
+            self.stop_etcd(&examination, &head.cluster, load, &mut work).await?;
+            work.finish().await?;
+            swap_unsaved(&stage, KEEP_USERS, keyspace).await
+        };
+        self.copy(source, plan, switch).await
+    }
+
+    /// Prepares the load with the fence in its note, raises that, and loads the last changes.
+    pub(super) async fn stop_etcd(
+        &self,
+        &Examination { source, etcd, .. }: &Examination<'_>,
+        cluster: &str,
+        load: u32,
+        work: &mut Import<'_>,
+    ) -> Result<(), TransferError> {
+        let fence = plan_fence(etcd, source).await?;
+        let note = SwitchNote::Etcd {
+            id: cluster.to_owned(),
+            fence: fence.record(),
+        };
+        let preparation = PreparationAction::Prepare {
+            id: load,
+            note: json!(note).to_string(),
+            layout: None,
+        };
+        self.target.prepare(preparation).await?;
+        if etcd.fence {
+            info!("{}", announcement(&fence));
+            self.lease_keeper
+                .get_or_init(|| LeaseKeeper::start(source, work.leases(), work.through()));
+        }
+        raise_checked(&fence).await?;
+        Ok(work.hurry().await?)
+    }
+}
+
+async fn plan_fence(etcd: &EtcdOptions, source: &EtcdSource) -> Result<EtcdFence, TransferError> {
+    if etcd.fence {
+        Ok(EtcdFence::plan(source).await?)
+    } else {
+        Ok(EtcdFence::recorded(source, FenceRecord::default()))
     }
 }

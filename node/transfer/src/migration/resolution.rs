@@ -14,6 +14,8 @@ use crate::endpoints::Endpoints;
 use crate::error::TransferError;
 use crate::frontend::say_if_slow;
 
+const ASK_BOTH: &str = "if source and target both answer, run the migration with --cancel, which loses nothing. To drop the keys all the same, add --accept-loss";
+
 /// A person's decision about an interrupted switch between two clusters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SwitchResolution {
@@ -29,8 +31,12 @@ pub enum SwitchResolution {
     DropSource,
 }
 
-/// Carries a decision out at the cluster that it is for.
-pub async fn resolve(endpoints: &Endpoints, resolution: SwitchResolution) -> Result<TransferReport, TransferError> {
+/// Carries a decision out at the cluster that it is for. Keys that may be the tenant's last are dropped only if a person `accepts_loss`.
+pub async fn resolve(
+    endpoints: &Endpoints,
+    resolution: SwitchResolution,
+    accepts_loss: bool,
+) -> Result<TransferReport, TransferError> {
     let cluster = moved_keyspace(endpoints)?;
     let state = say_if_slow(
         cluster.migration(),
@@ -40,9 +46,9 @@ pub async fn resolve(endpoints: &Endpoints, resolution: SwitchResolution) -> Res
     match resolution {
         SwitchResolution::ServeCopy => serve_copy(cluster, &state, false).await,
         SwitchResolution::ServeUnfinishedCopy => serve_copy(cluster, &state, true).await,
-        SwitchResolution::DropCopy => drop_copy(&cluster, &state).await,
+        SwitchResolution::DropCopy => drop_copy(&cluster, &state, accepts_loss).await,
         SwitchResolution::ReopenSource => reopen_source(&cluster, &state).await,
-        SwitchResolution::DropSource => drop_source(&cluster, &state).await,
+        SwitchResolution::DropSource => drop_source(&cluster, &state, accepts_loss).await,
     }
 }
 
@@ -113,9 +119,17 @@ async fn serve_copy(
 }
 
 /// A load that is not prepared stays: it may be a restore's, and no switch lets it serve.
-async fn drop_copy(target: &AdminTarget, state: &MigrationState) -> Result<TransferReport, TransferError> {
+async fn drop_copy(
+    target: &AdminTarget,
+    state: &MigrationState,
+    accepts_loss: bool,
+) -> Result<TransferReport, TransferError> {
     let keyspace = &target.keyspace;
     let dropped = if let Some((id, true)) = copy_of_cluster(state, keyspace)? {
+        if !accepts_loss {
+            let why = format!("if its source has handed {keyspace} over, only this copy can ever serve it");
+            return Err(unchanged(&why, ASK_BOTH));
+        }
         target.prepare(PreparationAction::Abort(id)).await?;
         target.prepare(PreparationAction::Release(id)).await?;
         format!("the copy of {keyspace} is dropped")
@@ -161,7 +175,11 @@ fn no_departure(keyspace: &str) -> TransferError {
     )
 }
 
-async fn drop_source(source: &AdminTarget, state: &MigrationState) -> Result<TransferReport, TransferError> {
+async fn drop_source(
+    source: &AdminTarget,
+    state: &MigrationState,
+    accepts_loss: bool,
+) -> Result<TransferReport, TransferError> {
     let keyspace = &source.keyspace;
     // Any other freeze is that of a switch that may still be under way, and ends by itself.
     let left = state
@@ -169,6 +187,13 @@ async fn drop_source(source: &AdminTarget, state: &MigrationState) -> Result<Tra
         .as_ref()
         .filter(|left| left.is_in_doubt || left.phase != DeparturePhase::Frozen);
     let left = left.ok_or_else(|| no_departure(keyspace))?;
+    if !accepts_loss && left.phase != DeparturePhase::Moved {
+        let why = format!(
+            "unless {} or a third cluster serves {keyspace}, these are its last keys",
+            left.to_name
+        );
+        return Err(unchanged(&why, ASK_BOTH));
+    }
     source.depart(DepartureAction::HandOver(left.operation)).await?;
     match source.depart(DepartureAction::Confirm(left.operation)).await?.departure {
         Some(gone) if gone.phase == DeparturePhase::Moved => Ok(report(

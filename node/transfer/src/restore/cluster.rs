@@ -20,6 +20,7 @@ use tracing::info;
 
 use super::{RestoreRun, folders};
 use crate::backup::total;
+use crate::destination::check_default_replaceable;
 use crate::endpoints::Endpoints;
 use crate::error::TransferError;
 
@@ -230,7 +231,7 @@ pub(super) async fn restore(
         key,
         stages,
     } = *run;
-    let tenants = endpoints.target()?.tenants().await?;
+    let tenants = check_default_replaceable(endpoints, endpoints.target()?.tenants().await?).await?;
     let (url, own) = (&request.location.url, &tenants.cluster);
     let history = history(storage, url, (request.history.as_deref(), Some(own)), time_of(point)).await?;
     let cluster = history.cluster.as_str();

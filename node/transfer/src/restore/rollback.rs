@@ -23,7 +23,7 @@ use tracing::{info, warn};
 
 use super::{RestoreRun, folders, report};
 use crate::backup::{now, warn_of_lost_keys};
-use crate::destination::{LIST_PAUSE, check_login, stage_request};
+use crate::destination::{LIST_PAUSE, check_default_replaceable, check_login, stage_request};
 use crate::endpoints::Endpoints;
 use crate::error::TransferError;
 use crate::stages::{FREEZES_MAX, not_swapped, open_stage, swap_unsaved};
@@ -56,12 +56,10 @@ pub(super) async fn roll_back(
 ) -> Result<TransferReport, TransferError> {
     let save_as = rollback.save_as.as_str();
     let (request, keyspace, target) = (run.request, endpoints.keyspace.as_str(), endpoints.target()?);
+    let mut list = settled_tenants(&target).await?;
     if keyspace == DEFAULT_KEYSPACE {
-        return Err(TransferError::refusal(
-            "the keyspace default cannot be replaced\n  restore it into another keyspace, or into a new cluster",
-        ));
+        list = check_default_replaceable(endpoints, list).await?;
     }
-    let list = settled_tenants(&target).await?;
     let order = Order {
         keyspace: keyspace.to_owned(),
         id: save_as.to_owned(),

@@ -5,16 +5,19 @@ use std::time::Duration;
 
 use althing_admin::client::AdminError;
 use althing_admin::conditions::Conditions;
+use althing_admin::tenant_status::TenantStatus;
 use althing_admin::tenants::TenantList;
 use althing_admin::{Problem, ProblemReason};
 use althing_crds::{
     DeletionPolicy, KeyspaceSummary, ShardLayout, ShardLayoutStatus, ValidatedCluster, ValidatedLayout, names,
 };
 use althing_plan::cluster::grace::ConditionHistory;
+use althing_plan::layout::loads::PendingLoads;
 use althing_plan::layout::ownership::{LayoutClaim, rivals};
 use althing_plan::layout::tenant::Binding;
 use althing_plan::layout::{
-    ClusterSeen, LayoutObserved, LayoutStep, Obstacle, Seen, assess, changes, keyspaces, plan, undeclared,
+    ClusterSeen, LayoutDecision, LayoutObserved, LayoutStep, Obstacle, Seen, assess, changes, decide, keyspaces,
+    undeclared,
 };
 use althing_plan::model::{Observed, Wait};
 use althing_plan::{Reason, status};
@@ -182,14 +185,19 @@ impl Round<'_> {
             has_former_secrets: false,
             told_hours: before.full_within_hours.map(i64::unsigned_abs),
             layout: self.layout.clone(),
+            tenant: TenantStatus::of(&layout.keyspace, &self.tenants, &self.conditions),
         };
-        let binding = Binding::new(raw, &observed, &self.tenants);
-        if binding.is_torn() {
+        if Binding::new(raw, &observed).is_torn() {
             look.busy = true;
             look.statuses.insert(name.to_owned(), before.clone());
             return Ok(());
         }
-        let (planned, tenant_step) = binding.plan(plan(&layout, &observed), self.now.0);
+        // Only a person restores or imports here.
+        let LayoutDecision {
+            plan: planned,
+            tenant_step,
+            ..
+        } = decide(raw, &layout, &observed, &PendingLoads::default(), self.now.0);
         let mut refused = None;
         if let Some(step) = &tenant_step {
             match self.request(Ask::Tenant(step.clone())).await {
@@ -229,6 +237,7 @@ impl Round<'_> {
         }
         let observed = LayoutObserved {
             layout: self.layout.clone(),
+            tenant: TenantStatus::of(&layout.keyspace, &self.tenants, &self.conditions),
             ..observed
         };
         let ignored = unsupported::of_layout(raw).into_iter().next();
@@ -237,7 +246,7 @@ impl Round<'_> {
             message,
             stuck: true,
         }));
-        let mut assessment = assess(&layout, &observed, &self.conditions, &planned, refused.as_ref());
+        let mut assessment = assess(&layout, &observed, &planned, refused.as_ref());
         // The members share an address, so one of them serves the port, and the others take over when it stops.
         let unserved = layout.port.filter(|_| assessment.is_ready()).and_then(|port| {
             let of_a_member = self.shared.is_allotted(port);
@@ -248,7 +257,7 @@ impl Round<'_> {
             unserved(port, of_a_member, listens)
         });
         if unserved.is_some() {
-            assessment = assess(&layout, &observed, &self.conditions, &planned, unserved.as_ref());
+            assessment = assess(&layout, &observed, &planned, unserved.as_ref());
         }
         let history = ConditionHistory {
             conditions: &before.conditions,
@@ -258,7 +267,7 @@ impl Round<'_> {
         history.soften_layout(&mut assessment.conditions);
         let endpoint = endpoint(&layout, &self.ports);
         let mut status = status::layout(before, &assessment, Some(endpoint), raw.metadata.generation, self.now);
-        Binding::new(raw, &observed, &self.tenants).describe(&mut status);
+        Binding::new(raw, &observed).describe(&mut status);
         self.tell(name, &layout, before, &status, look);
         look.statuses.insert(name.to_owned(), status);
         Ok(())

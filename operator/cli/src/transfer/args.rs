@@ -288,6 +288,9 @@ pub(crate) struct Migrate {
     /// Decide about a switch whose other end is lost, at the one cluster that this command names
     #[arg(long, value_enum, value_name = "DECISION", conflicts_with_all = ["manual", "cancel", "prefix", "fence", "from_admin", "order", "port"])]
     pub(crate) resolve: Option<Resolution>,
+    /// With --resolve drop-copy or drop-source: drop the keys, although they may be the tenant's last
+    #[arg(long, requires = "resolve", conflicts_with_all = ["from", "from_cluster", "switch"])]
+    pub(crate) accept_loss: bool,
     /// Carry out this order once: it is spent by the switch, and by --cancel
     #[arg(long, value_name = "ID")]
     pub(crate) order: Option<String>,

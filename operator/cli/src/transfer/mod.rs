@@ -86,7 +86,7 @@ async fn back_up(args: &Backup, finder: ClusterFinder<'_>, terminal: &Terminal) 
 async fn import(args: &Import, finder: ClusterFinder<'_>, terminal: &Terminal) -> Result<TransferReport, Error> {
     let (endpoints, from) = (finder.endpoints(&args.members).await?, &args.from);
     if !std::path::Path::new(from).is_file() {
-        return Ok(import::run(&args.request(), endpoints, terminal).await?);
+        return Ok(migration::import(&args.request(), endpoints, terminal).await?);
     }
     let why = if args.follow {
         "has no changes to follow\n  leave out --follow, or name a member of the etcd"
@@ -101,7 +101,7 @@ async fn import(args: &Import, finder: ClusterFinder<'_>, terminal: &Terminal) -
 async fn migrate(args: &Migrate, finder: ClusterFinder<'_>, terminal: &Terminal) -> Result<TransferReport, Error> {
     let (request, target) = (args.request(), finder.endpoints(&args.members).await?);
     if let Some(resolution) = args.resolve {
-        return Ok(migration::resolve(&target, resolution.into()).await?);
+        return Ok(migration::resolve(&target, resolution.into(), args.accept_loss).await?);
     }
     finder.check_port(args).await?;
     Ok(if args.switch {

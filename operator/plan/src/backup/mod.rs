@@ -21,7 +21,7 @@ fn conditions(states: [(ConditionStatus, Reason, &str); 3]) -> Vec<ConditionStat
         .map(|(kind, (status, reason, message))| ConditionState {
             kind,
             status,
-            reason: reason.to_string(),
+            reason,
             message: message.to_owned(),
         })
         .collect()

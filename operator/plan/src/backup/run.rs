@@ -5,7 +5,7 @@
 //! when the Job has ended. From before its Job until then it has a finalizer, so that the keyspace also goes if the
 //! test is deleted.
 
-use althing_admin::transfer::cluster_in_use;
+use althing_admin::transfer::{cluster_in_use, is_loading};
 use althing_admin::{KeyspaceRequest, KeyspaceState, KeyspaceStatus, LayoutStatus};
 use althing_crds::names::{DEFAULT_KEYSPACE, TEST_KEYSPACE};
 
@@ -419,14 +419,6 @@ pub fn plan_test(wanted: &Wanted, observed: &RunObserved, is_tenant: bool) -> Ru
         }
         Some(_) | None => planned,
     }
-}
-
-/// Whether a keyspace refuses clients until it is loaded.
-#[must_use]
-pub fn is_loading(keyspaces: &[KeyspaceStatus], name: &str) -> bool {
-    keyspaces
-        .iter()
-        .any(|keyspace| keyspace.name == name && keyspace.loading)
 }
 
 /// A test is being deleted. Its Job stops first: the program would make a dropped keyspace again.

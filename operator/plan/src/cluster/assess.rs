@@ -11,7 +11,6 @@ use crate::cluster::guard::{count_voters, margin, quorum, weakest, without_quoru
 use crate::cluster::remedies::to_replace_now;
 use crate::cluster::space::enough_space;
 use crate::cluster::spread::spread;
-use crate::cluster::view::FIRST_SHARD;
 use crate::model::{Consensus, Desired, MemberId, Observed, Ordinal, Plan, Slot, Volume, Wait, Workload};
 
 /// The conditions of a cluster.
@@ -97,8 +96,8 @@ pub struct ConditionState {
     pub kind: ConditionKind,
     /// The condition's `status`.
     pub status: ConditionStatus,
-    /// One word for programs.
-    pub reason: String,
+    /// For programs.
+    pub reason: Reason,
     /// A sentence for people.
     pub message: String,
 }
@@ -311,11 +310,9 @@ fn row(desired: &Desired, observed: &Observed, ordinal: Ordinal) -> MemberRow {
 /// The leader that etcd's clients see and can move: that of the default keyspace's first shard. The members' own group
 /// may have another leader.
 fn leader<'a>(observed: &'a Observed, consensus: &'a Consensus) -> &'a MemberId {
-    let first = observed
-        .groups
-        .get(&FIRST_SHARD)
-        .and_then(|group| group.leader.as_ref());
+    let first = observed.groups.values().find(|group| group.has_default_keys);
     first
+        .and_then(|group| group.leader.as_ref())
         .filter(|leader| consensus.names.contains_key(*leader))
         .unwrap_or(&consensus.leader)
 }
@@ -361,15 +358,10 @@ fn why_not_ready(slot: Option<&Slot>) -> String {
 }
 
 pub(crate) fn state(kind: ConditionKind, status: ConditionStatus, reason: Reason, message: String) -> ConditionState {
-    from_plan(kind, status, reason.word(), message)
-}
-
-/// A condition with the word of a step.
-fn from_plan(kind: ConditionKind, status: ConditionStatus, reason: &str, message: String) -> ConditionState {
     ConditionState {
         kind,
         status,
-        reason: reason.to_owned(),
+        reason,
         message,
     }
 }
@@ -406,7 +398,12 @@ fn ready(desired: &Desired, observed: &Observed, plan: &Plan, members: &[MemberR
     }
     if let Some(planned) = plan.steps.first() {
         let what = planned.step.describe(desired, observed);
-        return from_plan(kind, False, planned.step.word(), format!("{what}: {}", planned.reason));
+        return state(
+            kind,
+            False,
+            Reason::Step(planned.step.word()),
+            format!("{what}: {}", planned.reason),
+        );
     }
     if let Some(wait) = plan.waits.iter().find(|wait| wait.reason != Reason::Paused) {
         return state(kind, False, wait.reason, wait.message.clone());
@@ -501,7 +498,12 @@ fn progressing(desired: &Desired, observed: &Observed, plan: &Plan) -> Condition
     let kind = ConditionKind::Progressing;
     if let Some(planned) = plan.steps.first() {
         let what = planned.step.describe(desired, observed);
-        from_plan(kind, True, planned.step.word(), format!("{what}: {}", planned.reason))
+        state(
+            kind,
+            True,
+            Reason::Step(planned.step.word()),
+            format!("{what}: {}", planned.reason),
+        )
     } else if let Some(wait) = plan.waits.first() {
         let status = if wait.reason == Reason::Paused { False } else { True };
         state(kind, status, wait.reason, wait.message.clone())

@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use crate::ConditionKind::{Degraded, QuorumHealthy, Ready};
 use crate::ConditionStatus::{False, True, Unknown};
-use crate::model::{Desired, MemberId, Observed, Plan};
+use crate::model::{Desired, MemberId, Observed, Plan, Slot, Workload};
 use crate::{ConditionKind, ConditionState, Reason};
 
 /// Several elections, and the scheduler's report of their result.
@@ -68,7 +68,7 @@ impl ConditionHistory<'_> {
             && !plan.waits.iter().any(|wait| silent.contains(&wait.reason));
         if is_planned && (degraded.status == False || is_growing) {
             degraded.status = False;
-            degraded.reason = Reason::PlannedChange.to_string();
+            degraded.reason = Reason::PlannedChange;
             return;
         }
         let grace = self.grace(degraded, is_planned, desired, observed);
@@ -108,7 +108,7 @@ impl ConditionHistory<'_> {
         desired: &Desired,
         observed: &Observed,
     ) -> Option<Duration> {
-        let is = |reasons: &[Reason]| Reason::includes(reasons, &degraded.reason);
+        let is = |reasons: &[Reason]| reasons.contains(&degraded.reason);
         let is_regrouping = all_voters_answer(observed)
             && is(&[
                 Reason::QuorumLost,
@@ -123,7 +123,9 @@ impl ConditionHistory<'_> {
         if !is_planned {
             return is_regrouping.then_some(ELECTION);
         }
-        let is_provisioning = is(&[Reason::MemberPending]) && degraded.message.contains(PROVISIONING);
+        let awaits_volume =
+            |slot: &Slot| matches!(&slot.workload, Workload::Pending { message, .. } if message.contains(PROVISIONING));
+        let is_provisioning = is(&[Reason::MemberPending]) && observed.slots.values().any(awaits_volume);
         if is_provisioning || is(&[Reason::MemberNotReady, Reason::MembersMissing]) {
             return Some(PLANNED_MEMBER);
         }
@@ -143,7 +145,7 @@ impl ConditionHistory<'_> {
             Reason::NoMemberReady,
             Reason::Frozen,
         ];
-        let is_cause = |state: &&ConditionState| state.kind == Ready && Reason::includes(&passing, &state.reason);
+        let is_cause = |state: &&ConditionState| state.kind == Ready && passing.contains(&state.reason);
         let Some(cause) = states.iter().find(is_cause).cloned() else {
             return;
         };
@@ -175,5 +177,5 @@ fn all_voters_answer(observed: &Observed) -> bool {
 fn excuse(state: &mut ConditionState, reason: Reason) {
     let seen = state.message.split(';').next().unwrap_or_default();
     state.message = format!("{seen}; this is expected to pass");
-    state.reason = reason.to_string();
+    state.reason = reason;
 }

@@ -260,6 +260,7 @@ mod tests {
         let of = consensus(voters, caught_up);
         Group {
             name: name.into(),
+            has_default_keys: false,
             leader: Some(of.leader),
             voters: of.voters,
             active: of.active.clone(),

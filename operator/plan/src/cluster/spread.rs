@@ -83,7 +83,7 @@ mod tests {
         };
         let rows: Vec<MemberRow> = (0..).zip(hosts).map(row).collect();
         let judged = spread(&rows, |_| None);
-        (judged.status, judged.reason)
+        (judged.status, judged.reason.to_string())
     }
 
     #[test]

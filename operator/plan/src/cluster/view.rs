@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use althing_admin::{LayoutStatus, MemberList, MemberState, NodeStatus, ShardKind, ShardStatus};
+use althing_admin::{DEFAULT_KEYSPACE, LayoutStatus, MemberList, MemberState, NodeStatus, ShardKind, ShardStatus};
 
 use crate::cluster::guard::quorum;
 use crate::cluster::space::rounded;
@@ -214,6 +214,7 @@ fn group(reports: Vec<(&NodeStatus, &ShardStatus)>) -> Option<Group> {
     };
     Some(Group {
         name: name(told),
+        has_default_keys: told.kind == Some(ShardKind::Data) && told.keyspace.as_deref() == Some(DEFAULT_KEYSPACE),
         leader: leader.map(|(status, _)| MemberId(status.member_id.clone())),
         active: active.intersection(&voters).cloned().collect(),
         caught_up,

@@ -56,12 +56,11 @@ pub struct Table {
     pub suggested_splits: Vec<SuggestedSplit>,
 }
 
-/// Judges the observed state. `listed` is the leader's, and `refused` is a member's refusal of a step of the plan.
+/// Judges the observed state. `refused` is a member's refusal of a step of the plan.
 #[must_use]
 pub fn assess(
     desired: &ValidatedLayout,
     observed: &LayoutObserved,
-    listed: &Conditions,
     plan: &LayoutPlan,
     refused: Option<&Obstacle>,
 ) -> LayoutAssessment {
@@ -77,7 +76,7 @@ pub fn assess(
         Some(obstacle) if obstacle.reason != Reason::Paused => hindered(obstacle),
         Some(_) | None => match (layout, present) {
             (Some(layout), Some(present)) => {
-                let held = listed.of_keyspace(&present.name);
+                let held = &observed.tenant.conditions;
                 judged(desired, layout, present, held, observed.told_hours)
             }
             (Some(_), None) => waiting(Reason::Creating, format!("keyspace {} is asked for", desired.keyspace)),
@@ -90,7 +89,7 @@ pub fn assess(
             (state.kind, state.status) == (ConditionKind::Progressing, ConditionStatus::False)
         };
         if let Some(progressing) = conditions.iter_mut().find(is_idle) {
-            progressing.reason = Reason::Paused.to_string();
+            progressing.reason = Reason::Paused;
             progressing.message.clone_from(&pause.message);
         }
     }
@@ -108,13 +107,13 @@ pub fn assess(
     }
 }
 
-fn conditions(states: [(ConditionKind, ConditionStatus, &str, String); 3]) -> Vec<ConditionState> {
+fn conditions(states: [(ConditionKind, ConditionStatus, Reason, String); 3]) -> Vec<ConditionState> {
     states
         .into_iter()
         .map(|(kind, status, reason, message)| ConditionState {
             kind,
             status,
-            reason: reason.to_owned(),
+            reason,
             message,
         })
         .collect()
@@ -128,20 +127,15 @@ fn hindered(obstacle: &Obstacle) -> Vec<ConditionState> {
     };
     let (reason, message) = (obstacle.reason, &obstacle.message);
     conditions([
-        (
-            ConditionKind::Ready,
-            ConditionStatus::False,
-            reason.word(),
-            message.clone(),
-        ),
-        (ConditionKind::Progressing, progressing, reason.word(), message.clone()),
-        (ConditionKind::Degraded, degraded, reason.word(), message.clone()),
+        (ConditionKind::Ready, ConditionStatus::False, reason, message.clone()),
+        (ConditionKind::Progressing, progressing, reason, message.clone()),
+        (ConditionKind::Degraded, degraded, reason, message.clone()),
     ])
 }
 
 /// The same as for the cluster itself: nothing runs, as declared.
 fn hibernating(message: &str) -> Vec<ConditionState> {
-    let state = |kind, status| (kind, status, Reason::Hibernating.word(), message.to_owned());
+    let state = |kind, status| (kind, status, Reason::Hibernating, message.to_owned());
     conditions([
         state(ConditionKind::Ready, ConditionStatus::True),
         state(ConditionKind::Progressing, ConditionStatus::False),
@@ -281,14 +275,9 @@ fn judged(
         ),
     };
     conditions([
-        (ConditionKind::Ready, ready.0, ready.1.word(), ready.2),
-        (
-            ConditionKind::Progressing,
-            progressing.0,
-            progressing.1.word(),
-            progressing.2,
-        ),
-        (ConditionKind::Degraded, degraded.0, degraded.1.word(), degraded.2),
+        (ConditionKind::Ready, ready.0, ready.1, ready.2),
+        (ConditionKind::Progressing, progressing.0, progressing.1, progressing.2),
+        (ConditionKind::Degraded, degraded.0, degraded.1, degraded.2),
     ])
 }
 

@@ -1,6 +1,6 @@
 //! Plans one `ShardLayout`: the requests to the meta group, and the layout's state.
 //!
-//! Contract: [`plan`] is a pure function from the declared layout and the shard map of the meta group's leader to steps
+//! Contract: [`decide`] is a pure function from the declared layout, its orders and what the meta group's leader says to steps
 //! that are safe to repeat. It decides what the keyspace shall be. The meta group decides how shards are split, merged,
 //! moved and placed, and [`assess()`] shows its progress. If several layouts claim a keyspace or port, [`ownership`]
 //! decides which of them owns it.
@@ -8,20 +8,25 @@
 pub mod access;
 mod assess;
 mod events;
+pub mod loads;
 pub mod ownership;
 mod request;
 pub mod tenant;
 
 use crate::Reason;
+use althing_admin::tenant_status::TenantStatus;
 use althing_admin::{KeyspaceAccess, KeyspaceRequest, KeyspaceState, KeyspaceStatus, LayoutStatus};
 use althing_crds::names::DEFAULT_KEYSPACE;
-use althing_crds::{DeletionPolicy, ValidatedLayout};
+use althing_crds::{DeletionPolicy, ShardLayout, ValidatedLayout};
+use k8s_openapi::jiff::Timestamp;
 
 pub use assess::{LayoutAssessment, assess, availability, keyspaces, undeclared, unheard};
 pub use events::{LayoutEvent, changes};
 pub use request::request;
 
+use loads::{KeyspaceRestore, PendingLoads};
 use ownership::LayoutClaim;
+use tenant::{Binding, TenantStep};
 
 /// The observed state, complete before planning.
 #[derive(Clone, PartialEq, Debug)]
@@ -43,6 +48,8 @@ pub struct LayoutObserved {
     pub told_hours: Option<u64>,
     /// The answer of the meta group's leader.
     pub layout: Seen,
+    /// The tenant of the keyspace's name, as that leader has listed it afterwards.
+    pub tenant: TenantStatus,
 }
 
 /// The state of a cluster that its layouts depend on.
@@ -154,7 +161,37 @@ fn keyspace<'a>(desired: &ValidatedLayout, layout: &'a LayoutStatus) -> Option<&
         .find(|keyspace| keyspace.name == desired.keyspace)
 }
 
-/// Decides what to do now.
+/// All that a layout's turn is to do.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct LayoutDecision {
+    /// It comes first; the plan's steps are taken only after it has succeeded.
+    pub tenant_step: Option<TenantStep>,
+    /// The steps for the keyspace.
+    pub plan: LayoutPlan,
+    /// The restore that is to exist.
+    pub restore: Option<KeyspaceRestore>,
+}
+
+/// Decides what to do now, for the operator and for local clusters.
+#[must_use]
+pub fn decide(
+    layout: &ShardLayout,
+    desired: &ValidatedLayout,
+    observed: &LayoutObserved,
+    loads: &PendingLoads,
+    now: Timestamp,
+) -> LayoutDecision {
+    let mut planned = plan(desired, observed);
+    let restore = loads::await_keys(layout, observed, loads, &mut planned);
+    let (plan, tenant_step) = Binding::new(layout, observed).plan(planned, now);
+    LayoutDecision {
+        tenant_step,
+        plan,
+        restore,
+    }
+}
+
+/// The part of [`decide`] that goes by the keyspace's name and settings alone.
 #[must_use]
 pub fn plan(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan {
     if desired.deleting {

@@ -1,7 +1,7 @@
 //! Binds a layout to a tenant. [`super::plan`] knows only the keyspace's name, which a deleted or another tenant may have.
 
 use althing_admin::migration::DeparturePhase;
-use althing_admin::tenants::{TenantInfo, TenantList, TenantPhase, parse_state_id, state_id};
+use althing_admin::tenants::{TenantInfo, TenantPhase, parse_state_id, state_id};
 use althing_crds::names::DEFAULT_KEYSPACE;
 use althing_crds::{DeletionPolicy, ShardLayout, ShardLayoutStatus};
 use k8s_openapi::jiff::Timestamp;
@@ -48,19 +48,17 @@ impl TenantStep {
 pub struct Binding<'a> {
     layout: &'a ShardLayout,
     observed: &'a LayoutObserved,
-    tenants: &'a TenantList,
     named: Option<&'a TenantInfo>,
 }
 
 impl<'a> Binding<'a> {
-    /// `tenants` was read after the observed shard map.
+    /// The binding as it was observed.
     #[must_use]
-    pub fn new(layout: &'a ShardLayout, observed: &'a LayoutObserved, tenants: &'a TenantList) -> Self {
+    pub fn new(layout: &'a ShardLayout, observed: &'a LayoutObserved) -> Self {
         Self {
             layout,
             observed,
-            tenants,
-            named: tenants.named(&layout.spec.keyspace),
+            named: observed.tenant.named.as_ref(),
         }
     }
 
@@ -88,7 +86,8 @@ impl<'a> Binding<'a> {
     /// The UID that the layout means, if the named tenant has another. One that is being loaded gets its UID with its keys.
     fn other_uid(&self) -> Option<&'a str> {
         let named = self.named.filter(|named| named.phase != TenantPhase::Loading)?;
-        let is_foreign = |id: &str| parse_state_id(id).is_some_and(|(cluster, _)| cluster != self.tenants.cluster);
+        let is_foreign =
+            |id: &str| parse_state_id(id).is_some_and(|(cluster, _)| cluster != self.observed.tenant.cluster);
         // The layout has outlived its cluster, whose backup may have an earlier tenant of this name.
         let status = self.layout.status.as_ref();
         let survivor =
@@ -121,7 +120,7 @@ impl<'a> Binding<'a> {
 
     /// To whom the named tenant was given, if this layout is new and has other recipients.
     fn other_recipients(&self) -> Option<String> {
-        let keyspace = self.keyspace().filter(|_| self.tenants.is_closed_by_default())?;
+        let keyspace = self.keyspace().filter(|_| self.observed.tenant.is_closed_by_default)?;
         access::other_recipients(self.layout, keyspace, self.observed.has_former_secrets)
     }
 
@@ -137,9 +136,8 @@ impl<'a> Binding<'a> {
         self.own().filter(|named| stays.contains(&named.phase))
     }
 
-    /// Restricts a plan to the layout's own tenant. The plan's steps are taken only after the tenant's has succeeded.
-    #[must_use]
-    pub fn plan(&self, planned: LayoutPlan, now: Timestamp) -> (LayoutPlan, Option<TenantStep>) {
+    /// Restricts a plan to the layout's own tenant.
+    pub(super) fn plan(&self, planned: LayoutPlan, now: Timestamp) -> (LayoutPlan, Option<TenantStep>) {
         if self.layout.metadata.deletion_timestamp.is_some() {
             return self.deletion(planned);
         }
@@ -162,7 +160,7 @@ impl<'a> Binding<'a> {
         let spec = &self.layout.spec;
         let (name, cluster) = (&spec.keyspace, &spec.cluster_ref.name);
         let stuck = |reason, message| Some((LayoutPlan::obstacle(reason, message, true), None));
-        if let Some(left) = self.tenants.departure(name) {
+        if let Some(left) = &self.observed.tenant.departure {
             let (uid, to) = (&left.uid, &left.to_name);
             let message = if left.phase == DeparturePhase::Moved {
                 format!(
@@ -279,7 +277,7 @@ impl<'a> Binding<'a> {
         if let Some(tenant) = tenant {
             status.refused_tenant = None;
             status.tenant_uid = Some(tenant.uid.clone());
-            status.state = Some(state_id(&self.tenants.cluster, tenant.keyspace_id));
+            status.state = Some(state_id(&self.observed.tenant.cluster, tenant.keyspace_id));
         }
     }
 }

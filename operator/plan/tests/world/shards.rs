@@ -115,6 +115,7 @@ pub(super) fn group(name: String, voters: &BTreeSet<MemberId>, alive: &BTreeSet<
     let active: BTreeSet<MemberId> = voters.intersection(alive).cloned().collect();
     let leads = active.len() > voters.len() / 2;
     Group {
+        has_default_keys: name == "shard 1",
         name,
         leader: active.first().filter(|_| leads).cloned(),
         voters: voters.clone(),

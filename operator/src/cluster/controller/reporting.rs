@@ -16,7 +16,7 @@ use kube::ResourceExt;
 use super::planning::PlannedCluster;
 use super::tenants::ClusterTenants;
 use crate::certificates;
-use crate::cluster::outcome::{NAME_TAKEN, Outcome, Refusal, TAKE_NAME};
+use crate::cluster::outcome::{Outcome, Refusal, TAKE_NAME};
 use crate::cluster::update_status::{StatusReport, update};
 use crate::cluster::{served, upkeep};
 use crate::context::Context;
@@ -78,7 +78,7 @@ pub(super) fn status_report(
     history.soften_cluster(&mut conditions, desired, &observed, plan);
     if let Some(first) = refused
         .iter()
-        .find(|one| one.reason() == NAME_TAKEN)
+        .find(|one| one.reason() == Reason::NameTaken)
         .or(refused.first())
     {
         let message: Vec<String> = refused.iter().map(|refusal| refusal.error.to_string()).collect();
@@ -98,7 +98,7 @@ pub(super) fn status_report(
                 | ConditionKind::CertificatesValid => continue,
             };
             condition.status = status;
-            first.reason().clone_into(&mut condition.reason);
+            condition.reason = first.reason();
             message.clone_into(&mut condition.message);
         }
     }
@@ -220,7 +220,7 @@ pub(super) fn with_certificates(
     let unknown = || ConditionState {
         kind: ConditionKind::CertificatesValid,
         status: ConditionStatus::Unknown,
-        reason: Reason::NotObserved.to_string(),
+        reason: Reason::NotObserved,
         message: "the cluster could not be observed since this operator started".to_owned(),
     };
     let has_tls = raw.spec.tls.mode != TlsMode::Disabled;

@@ -1,14 +1,19 @@
 //! `cargo xtask bench`: writes figures to docs/bench and prints tables.
 
+mod backup;
 mod baseline;
-mod history;
+pub(crate) mod flags;
 mod idle;
+mod insight;
 mod instructions;
 mod matrix;
+mod operator;
 mod profile;
+mod reads;
 mod rollback;
 mod scale;
 mod shards;
+mod sql;
 mod streams;
 mod tenants;
 
@@ -43,15 +48,13 @@ pub(crate) enum Task {
     /// Compare three members of Althing with three of etcd, using etcd's own `benchmark`.
     Etcd(Etcd),
     /// Compare the modes of linearizable reads at five emulated sites.
-    Reads(Reads),
+    Reads(reads::Reads),
     /// Measure what a thousand idle shards cost.
     Idle(idle::Args),
     /// Count the instructions of fixed work, and fail if they are many more than recorded.
     Instructions(instructions::Args),
     /// Compare the member with an earlier build: throughput, instructions of untraced requests, and OTLP against scrapes.
     Baseline(baseline::Args),
-    /// Add the figures of this version to those of earlier releases, and draw them.
-    History,
     /// Show where members of Althing and etcd spend their time: system calls, context switches, memory, and flame
     /// graphs.
     Profile(profile::Args),
@@ -70,67 +73,41 @@ pub(crate) enum Task {
     /// Measure a kube-apiserver with its state in Althing, beside one with its state in etcd.
     Apiserver(streams::Apiserver),
     /// Measure what the operator needs for many clusters: processor time, memory, duration of reconciliations, requests.
-    Operator(streams::Operator),
+    Operator(operator::Operator),
     /// Back up a keyspace while clients write to it, restore it into a new cluster, and compare all keys.
-    Backup(streams::Backup),
+    Backup(backup::Backup),
     /// Roll a small and a large tenant back under writes, and compare their longest pauses.
     Rollback(rollback::Args),
     /// Scan millions of keys with `althing-sql` while clients write, and count what a filter reads.
-    Sql(streams::Sql),
+    Sql(sql::Sql),
     /// Get members into trouble of eleven kinds, and count how often `althing why` names the right cause.
-    Why(streams::Why),
+    Why(insight::Why),
     /// Fill quotas and volumes under compactions, and compare the forecasts of members with the truth.
-    Forecast(streams::Forecast),
+    Forecast(insight::Forecast),
 }
 
 impl Task {
-    /// Whether this binary sends requests that it times. The others start a program for that, which is built as it needs
+    /// Whether this process sends requests that it times. The others start another for that, which is built as it needs
     /// to be, or time only pauses that are far longer than a request.
     pub(crate) fn measures_here(&self) -> bool {
         match self {
-            Self::Idle(_) | Self::Profile(_) | Self::Shards(_) => true,
-            Self::Etcd(_)
-            | Self::Reads(_)
-            | Self::Instructions(_)
-            | Self::Scale(_)
-            | Self::Baseline(_)
-            | Self::History
+            Self::Tenants(args) => args.is_small(),
+            Self::Etcd(_) | Self::Instructions(_) | Self::Scale(_) | Self::Baseline(_) | Self::Rollback(_) => false,
+            Self::Reads(_)
+            | Self::Idle(_)
+            | Self::Profile(_)
+            | Self::Shards(_)
             | Self::Watchers(_)
             | Self::Leases(_)
             | Self::Large(_)
-            | Self::Tenants(_)
             | Self::Apiserver(_)
             | Self::Operator(_)
             | Self::Backup(_)
-            | Self::Rollback(_)
             | Self::Sql(_)
             | Self::Why(_)
-            | Self::Forecast(_) => false,
+            | Self::Forecast(_) => true,
         }
     }
-}
-
-/// The options, which are passed on to the program `bench-reads`. It also checks them.
-#[derive(Args)]
-pub(crate) struct Reads {
-    /// Number of turns of every mode.
-    #[arg(long, default_value_t = 2)]
-    rounds: usize,
-    /// Length of a turn in seconds.
-    #[arg(long, default_value_t = 10)]
-    seconds: u64,
-    /// Puts per thousand requests; the others are gets.
-    #[arg(long, default_value_t = 10)]
-    writes_per_mille: u16,
-    /// Number of times that a responder is killed, and that the roster changes and changes back.
-    #[arg(long, default_value_t = 3)]
-    trials: usize,
-    /// Path of a built althing-node, instead of building one.
-    #[arg(long)]
-    node: Option<PathBuf>,
-    /// Folder for reads.json and reads.svg [default: docs/bench of the checkout].
-    #[arg(long)]
-    out: Option<PathBuf>,
 }
 
 #[derive(Args)]
@@ -176,10 +153,9 @@ pub(crate) struct Etcd {
 pub(crate) fn run(task: Task) -> Result<()> {
     match task {
         Task::Etcd(args) => etcd(args),
-        Task::Reads(args) => reads(args),
+        Task::Reads(args) => reads::run(args),
         Task::Idle(args) => idle::run(args),
         Task::Instructions(args) => instructions::run(args),
-        Task::History => history::run(),
         Task::Profile(args) => profile::run(args),
         Task::Scale(args) => scale::run(args),
         Task::Shards(args) => shards::run(args),
@@ -188,38 +164,14 @@ pub(crate) fn run(task: Task) -> Result<()> {
         Task::Large(args) => streams::large(args),
         Task::Tenants(args) => tenants::run(args),
         Task::Apiserver(args) => streams::apiserver(args),
-        Task::Operator(args) => streams::operator(args),
-        Task::Backup(args) => streams::backup(args),
+        Task::Operator(args) => operator::operator(args),
+        Task::Backup(args) => backup::backup(args),
         Task::Baseline(args) => baseline::run(args),
         Task::Rollback(args) => rollback::run(args),
-        Task::Sql(args) => streams::sql(args),
-        Task::Why(args) => streams::why(args),
-        Task::Forecast(args) => streams::forecast(args),
+        Task::Sql(args) => sql::sql(args),
+        Task::Why(args) => insight::why(args),
+        Task::Forecast(args) => insight::forecast(args),
     }
-}
-
-fn reads(args: Reads) -> Result<()> {
-    let node = args.node.map_or_else(build_node, Ok)?;
-    let options = [
-        format!("--node={}", node.display()),
-        format!("--rounds={}", args.rounds),
-        format!("--seconds={}", args.seconds),
-        format!("--writes-per-mille={}", args.writes_per_mille),
-        format!("--trials={}", args.trials),
-    ];
-    measure("bench-reads", &options, args.out)
-}
-
-/// Runs a program that measures, with these arguments and the folder for its figures.
-pub(crate) fn measure(program: &str, arguments: &[String], out: Option<PathBuf>) -> Result<()> {
-    let out = out_folder(out)?;
-    let mut command = command::cargo_run(PACKAGE, program, "release");
-    command
-        .args(arguments)
-        .arg("--out")
-        .arg(out)
-        .current_dir(paths::checkout());
-    run_inherited(&mut command)
 }
 
 fn etcd(args: Etcd) -> Result<()> {
@@ -328,7 +280,7 @@ fn must_be_above_zero(numbers: &str, they_are: bool) -> Result<()> {
 }
 
 /// The folder for the figures, which is created if it is missing.
-fn out_folder(given: Option<PathBuf>) -> Result<PathBuf> {
+pub(crate) fn out_folder(given: Option<PathBuf>) -> Result<PathBuf> {
     let out = given.unwrap_or_else(|| paths::checkout().join(FOLDER));
     fs::create_dir_all(&out).map_err(Error::io("create", &out))?;
     Ok(out)
@@ -393,9 +345,9 @@ fn own_load(kinds: &[Kind]) -> Result<Option<PathBuf>> {
     is_needed.then(build_clients).transpose()
 }
 
-/// Builds the program with clients of our own, with the release profile.
+/// Builds this program with the release profile, to generate load.
 fn build_clients() -> Result<PathBuf> {
-    build(PACKAGE, "bench-streams", &paths::target(), &[])
+    build(PACKAGE, env!("CARGO_BIN_NAME"), &paths::target(), &[])
 }
 
 fn build(package: &str, program: &str, target: &Path, variables: &[(&str, &str)]) -> Result<PathBuf> {

@@ -3,6 +3,7 @@
 
 mod alerts;
 mod bench;
+mod generator;
 
 use std::process::ExitCode;
 
@@ -20,6 +21,8 @@ enum Task {
     Bench(bench::Task),
     /// Cause the fault of each alert, or work for an hour without one, while a real Prometheus evaluates the rules.
     Alerts(alerts::Options),
+    #[command(flatten)]
+    Generator(generator::Generator),
 }
 
 fn main() -> ExitCode {
@@ -28,6 +31,7 @@ fn main() -> ExitCode {
         Task::Bench(task) if cfg!(debug_assertions) && task.measures_here() => run_optimised(),
         Task::Bench(task) => bench::run(task),
         Task::Alerts(options) => alerts::run(options),
+        Task::Generator(generator) => generator::run(generator),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

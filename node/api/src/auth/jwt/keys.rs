@@ -1,6 +1,8 @@
 //! Keys as files have them, and what ring makes of them.
 
 use super::JwtError;
+use der::asn1::{AnyRef, BitStringRef};
+use der::{Decode, Tag, TagNumber, Tagged};
 use ring::error::Unspecified;
 use ring::hmac;
 use ring::rand::SystemRandom;
@@ -13,7 +15,6 @@ use ring::signature::{
 };
 use rustls_pki_types::pem::{PemObject, SectionKind};
 use rustls_pki_types::{AlgorithmIdentifier, alg_id};
-use yasna::Tag;
 
 /// Signs a message.
 type Sign = Box<dyn Fn(&[u8]) -> Result<Vec<u8>, Unspecified> + Send + Sync>;
@@ -23,9 +24,9 @@ type Verify = Box<dyn Fn(&[u8], &[u8]) -> bool + Send + Sync>;
 type Section = (SectionKind, Vec<u8>);
 
 /// The tag of a certificate's version, which those of version 1 do not have.
-const VERSION: u8 = 0xa0;
+const VERSION: u32 = 0;
 /// The tag of the public key in an EC private key.
-const PUBLIC_KEY: u8 = 0xa1;
+const PUBLIC_KEY: u32 = 1;
 
 pub(super) struct Key {
     /// `None`: there is a public key only.
@@ -117,33 +118,35 @@ fn private_key(pem: &[u8]) -> Option<Section> {
 /// The public key in a file, in the form that ring has, if it is for this algorithm.
 fn public_key(pem: &[u8], expected: AlgorithmIdentifier) -> Option<Vec<u8>> {
     let (kind, der) = section(pem, &[SectionKind::PublicKey, SectionKind::Certificate])?;
-    let info = if kind == SectionKind::Certificate {
-        info_of_certificate(&der)?
-    } else {
-        der
+    let mut info = AnyRef::from_der(&der).ok()?;
+    if kind == SectionKind::Certificate {
+        info = info_of_certificate(info)?;
+    }
+    let [algorithm, key] = elements(info)?[..] else {
+        return None;
     };
-    let read = yasna::parse_der(&info, |reader| {
-        reader.read_sequence(|reader| {
-            let algorithm = reader.next().read_tagged_der()?;
-            let (key, _) = reader.next().read_bitvec_bytes()?;
-            Ok((algorithm, key))
-        })
-    });
-    let (algorithm, key) = read.ok()?;
-    (*algorithm.value() == *expected).then_some(key)
+    let key = key.decode_as::<BitStringRef<'_>>().ok()?;
+    (*algorithm.value() == *expected).then(|| key.raw_bytes().to_vec())
 }
 
-/// The elements of a sequence in DER.
-fn elements(der: &[u8]) -> Option<Vec<Vec<u8>>> {
-    let read = yasna::parse_der(der, |reader| reader.collect_sequence_of(|element| element.read_der()));
-    read.ok()
+fn elements(sequence: AnyRef<'_>) -> Option<Vec<AnyRef<'_>>> {
+    sequence.decode_as().ok()
+}
+
+/// Whether a field is the optional one of this number.
+fn is_field(field: AnyRef<'_>, number: u32) -> bool {
+    let number = TagNumber(number);
+    field.tag()
+        == Tag::ContextSpecific {
+            constructed: true,
+            number,
+        }
 }
 
 /// The `SubjectPublicKeyInfo` of a certificate (RFC 5280, 4.1). As in etcd, neither its signature nor its dates matter.
-fn info_of_certificate(der: &[u8]) -> Option<Vec<u8>> {
-    let certificate = elements(der)?;
-    let fields = elements(certificate.first()?)?;
-    let has_version = fields.first()?.first() == Some(&VERSION);
+fn info_of_certificate(certificate: AnyRef<'_>) -> Option<AnyRef<'_>> {
+    let fields = elements(*elements(certificate)?.first()?)?;
+    let has_version = is_field(*fields.first()?, VERSION);
     // Behind serial number, signature, issuer, validity and subject.
     fields.into_iter().nth(5 + usize::from(has_version))
 }
@@ -173,14 +176,10 @@ fn ecdsa_pair((kind, der): Section, algorithm: &'static EcdsaSigningAlgorithm) -
     let random = SystemRandom::new();
     let read = if kind == SectionKind::EcPrivateKey {
         // RFC 5915. ring reads such a key only inside of PKCS#8.
-        let fields = elements(&der)?;
-        let secret = yasna::parse_der(fields.get(1)?, |reader| reader.read_bytes()).ok()?;
-        let public = fields.iter().find(|field| field.first() == Some(&PUBLIC_KEY))?;
-        let public = yasna::parse_der(public, |reader| {
-            reader.read_tagged(Tag::context(1), |reader| reader.read_bitvec_bytes())
-        });
-        let (public, _) = public.ok()?;
-        EcdsaKeyPair::from_private_key_and_public_key(algorithm, &secret, &public, &random)
+        let fields = elements(AnyRef::from_der(&der).ok()?)?;
+        let public = fields.iter().find(|field| is_field(**field, PUBLIC_KEY))?;
+        let public = BitStringRef::from_der(public.value()).ok()?;
+        EcdsaKeyPair::from_private_key_and_public_key(algorithm, fields.get(1)?.value(), public.raw_bytes(), &random)
     } else {
         EcdsaKeyPair::from_pkcs8(algorithm, &der, &random)
     };

@@ -110,7 +110,7 @@ async fn an_import_keeps_a_bounded_history_and_gives_leases_their_time_at_the_en
     import.keys().await.unwrap();
     for _ in 0..200 {
         etcd.change(|history| history.put("k01", 0));
-        import.catch_up().await.unwrap();
+        import.is_quiet_for(Duration::ZERO).await.unwrap();
         assert!(target.history.lock().len() < 25);
     }
     assert_eq!(ttl(), ENDED_TTL);

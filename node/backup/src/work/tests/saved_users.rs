@@ -73,21 +73,8 @@ async fn a_time_has_its_users_also_after_an_interruption_and_if_no_key_has_chang
     assert!(*target.users.lock() == users("second"));
     *target.patience.lock() = None;
     let place = noted.lock().clone();
-    restore
-        .plainly(Point::Time(2_500), place.clone(), &target)
-        .await
-        .unwrap();
+    restore.plainly(Point::Time(2_500), place, &target).await.unwrap();
     assert!(*target.users.lock() == users("second"));
-
-    // A program that knew nothing of users has loaded the keys alone.
-    let old = place.map(|place| restore::Place {
-        last: "the first keys".to_owned(),
-        users: false,
-        ..place
-    });
-    let target = Loaded::default();
-    let restored = restore.plainly(Point::Latest, old, &target).await.unwrap();
-    assert_eq!(restored.clients, Clients::Users);
 }
 
 #[tokio::test]

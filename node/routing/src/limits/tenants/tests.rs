@@ -193,7 +193,7 @@ fn groups_belong_to_keyspaces_once_there_are_several() {
     assert!(!shares.are_one());
     let share = shares.of(GroupId(9));
     assert_eq!((share.keyspace, share.weight), (ORDERS, 7));
-    assert_eq!(shares.of(GroupId::FIRST_SHARD).keyspace, KeyspaceId::DEFAULT);
+    assert_eq!(shares.of(GroupId::FIRST_SHARD).keyspace, KeyspaceId::FIRST);
     assert_eq!(shares.of(GroupId::META), Share::CLUSTER);
     map.keyspaces.remove(&ORDERS);
     tenants.update(&map);
@@ -215,7 +215,7 @@ fn a_keyspace_that_is_gone_is_forgotten_once_it_is_not_used() {
 #[test]
 fn the_shards_of_a_keyspace_are_full_for_as_long_as_it_is() {
     let (tenants, mut map) = (Tenants::default(), map(KeyspaceLimits::default()));
-    let is_full = [KeyspaceId::DEFAULT, ORDERS].map(|full| {
+    let is_full = [KeyspaceId::FIRST, ORDERS].map(|full| {
         map.keyspaces
             .iter_mut()
             .for_each(|(id, record)| record.full = *id == full);
@@ -234,13 +234,13 @@ fn a_tenant_gets_three_quarters_of_the_watches_and_a_keyspace_that_is_alone_gets
         while watches.admit() {}
         watches
     };
-    assert_eq!(fill(KeyspaceId::DEFAULT).count, 1_000);
+    assert_eq!(fill(KeyspaceId::FIRST).count, 1_000);
     tenants.update(&map(KeyspaceLimits::default()));
     let flood = fill(ORDERS);
     assert_eq!(flood.count, 750);
     assert!(tenants.get(ORDERS).open_stream().is_none());
-    let stream = tenants.get(KeyspaceId::DEFAULT).open_stream();
-    assert!(stream.is_some() && fill(KeyspaceId::DEFAULT).count > 150);
+    let stream = tenants.get(KeyspaceId::FIRST).open_stream();
+    assert!(stream.is_some() && fill(KeyspaceId::FIRST).count > 150);
     drop((flood, stream));
     assert_eq!(tenants.watches(), 0);
 }

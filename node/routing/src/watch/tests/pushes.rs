@@ -18,7 +18,7 @@ fn subscribed() -> (
 ) {
     let mut cluster = Cluster::new();
     let layer = cluster.layer(false);
-    let mut session = KeyspaceRouter::new(KeyspaceId::DEFAULT, &layer).watch();
+    let mut session = KeyspaceRouter::new(KeyspaceId::FIRST, &layer).watch();
     session.create(WatchId(1), prefix("a", "b", None));
     cluster.updates(&mut session, SECOND);
     (cluster, layer, session)
@@ -28,7 +28,7 @@ fn subscribed() -> (
 fn the_thread_that_applies_a_write_publishes_it() {
     let mut cluster = Cluster::new();
     let layer = cluster.layer(true);
-    let mut session = KeyspaceRouter::new(KeyspaceId::DEFAULT, &layer).watch();
+    let mut session = KeyspaceRouter::new(KeyspaceId::FIRST, &layer).watch();
     session.create(WatchId(1), all_keys(None));
     cluster.updates(&mut session, SECOND);
     let feed = layer.watches.feeds().values().next().cloned().unwrap();

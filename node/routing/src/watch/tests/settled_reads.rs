@@ -18,7 +18,7 @@ fn sequenced() -> (Cluster, Arc<RequestLayer<Member>>, Arc<RouteTable>) {
     sequence(&mut cluster);
     cluster.give_out(50);
     let layer = cluster.layer(true);
-    let table = KeyspaceRouter::new(KeyspaceId::DEFAULT, &layer).table().unwrap();
+    let table = KeyspaceRouter::new(KeyspaceId::FIRST, &layer).table().unwrap();
     (cluster, layer, table)
 }
 

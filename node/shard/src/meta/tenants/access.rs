@@ -15,7 +15,7 @@ impl TenantMap<'_> {
     /// Whether a certificate of the cluster's clients that names no keyspace opens this one.
     #[must_use]
     pub fn admits_cluster_clients(self, id: KeyspaceId) -> bool {
-        id == KeyspaceId::DEFAULT
+        self.state.is_default(id)
             || self.level() < FeatureLevel::CLOSED
             || self.state.keyspaces.get(&id).is_some_and(admits_cluster_clients)
     }
@@ -37,8 +37,8 @@ impl TenantMap<'_> {
             }
             Some(_) | None => self.state.keyspaces.get(&id),
         };
-        id != KeyspaceId::DEFAULT
-            && self.level() >= FeatureLevel::CLOSED
+        let record = record.filter(|record| !record.is_default());
+        self.level() >= FeatureLevel::CLOSED
             && record.is_some_and(|record| record.client_authorities.is_some() && !admits_cluster_clients(record))
     }
 

@@ -176,7 +176,7 @@ impl TenantMap<'_> {
                 "keyspace {name:?} was dropped or replaced since it was copied"
             )));
         };
-        if id == KeyspaceId::DEFAULT {
+        if self.state.is_default(id) {
             return Err(TenantError::Invalid(format!(
                 "keyspace {name:?} is the cluster's own, and stays"
             )));

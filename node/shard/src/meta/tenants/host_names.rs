@@ -1,7 +1,7 @@
 //! Whether a host name that nobody has declared still means `default`. That ends for good with a cluster's first tenant.
 
 use super::{TenantChange, TenantMap, TenantRecord};
-use crate::map::{FeatureLevel, KeyspaceId};
+use crate::map::FeatureLevel;
 use crate::meta::rows;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -46,7 +46,7 @@ impl TenantMap<'_> {
             UndeclaredHosts::ServedUntilUpgrade
         } else if self
             .tenants()
-            .any(|(id, _, tenant)| id != KeyspaceId::DEFAULT && !tenant.temporary)
+            .any(|(_, record, tenant)| !record.is_default() && !tenant.temporary)
         {
             UndeclaredHosts::ServedUntilUnused
         } else {

@@ -1,7 +1,7 @@
 //! The cluster's level: the highest [`FeatureLevel`] that all members have had at once. It only rises, and no member below it may take part.
 
 use super::{TenantChange, TenantMap};
-use crate::map::FeatureLevel;
+use crate::map::{FeatureLevel, KeyspaceId};
 use crate::meta::{MetaChange, rows};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -35,14 +35,25 @@ impl TenantMap<'_> {
         self.rows.level()
     }
 
-    /// Raises the level once all members have reported this release's.
-    pub(super) fn raise_level(self, change: &mut TenantChange) {
+    /// Raises the level if all members have reported this release's, and returns whether it does.
+    pub(super) fn raise_level(self, change: &mut TenantChange) -> bool {
         let mut members = self.state.members.values();
-        if self.level() < FeatureLevel::CURRENT
+        let rises = self.level() < FeatureLevel::CURRENT
             && self.state.version > 0
-            && members.all(|member| member.features >= FeatureLevel::CURRENT)
-        {
+            && members.all(|member| member.features >= FeatureLevel::CURRENT);
+        if rises {
             change.put_level(FeatureLevel::CURRENT);
         }
+        rises
+    }
+
+    /// Whether a Job of 0.1.1 may be loading this keyspace in place. The level waits for its end, or for a staged load that
+    /// takes its place.
+    #[must_use]
+    pub fn is_loaded_in_place(self, id: KeyspaceId) -> bool {
+        self.level() < FeatureLevel::CLOSED
+            && self
+                .record(id)
+                .is_some_and(|record| record.is_default() && record.loading)
     }
 }

@@ -205,7 +205,7 @@ impl<'a> TenantMap<'a> {
     /// The tenant of the next keyspace. Clients may know its name or port from any earlier one that is gone or `is_replaced`.
     fn next_tenant(self, is_replaced: bool) -> (KeyspaceId, TenantRecord) {
         let id = KeyspaceId(self.state.counters.next_keyspace);
-        let is_any_gone = self.state.keyspaces.len() < (id.0 - KeyspaceId::DEFAULT.0) as usize;
+        let is_any_gone = self.state.keyspaces.len() < (id.0 - KeyspaceId::FIRST.0) as usize;
         let mut tenant = self.tenant(id);
         if is_replaced || is_any_gone {
             tenant.term_floor = u64::from(id.0) * TERMS_PER_KEYSPACE;
@@ -264,7 +264,9 @@ impl<'a> TenantMap<'a> {
         {
             change.put_platform_token(token);
         }
-        self.raise_level(&mut change);
+        if !self.is_loaded_in_place(self.state.default_keyspace()) {
+            self.raise_level(&mut change);
+        }
         change
     }
 

@@ -5,7 +5,7 @@ use super::{
     DepartureRecord, DepartureState, LoadFailure, LoadRecord, OrderOutcome, OrderRecord, TenantChange, TenantError,
     TenantMap, TenantRecord, TenantState,
 };
-use crate::map::{KeyspaceId, KeyspaceRecord, KeyspaceState, RetainedHistory, Work};
+use crate::map::{FeatureLevel, KeyspaceId, KeyspaceRecord, KeyspaceState, RetainedHistory, Work};
 use crate::meta::{Counters, KeyspaceSpec};
 use crate::scheduler::Observed;
 use althing_store::FREEZE_BIT;
@@ -128,8 +128,11 @@ impl<'a> TenantMap<'a> {
     /// If the keyspace or the order is not as expected, an upgrade is under way, or other loads have to end first.
     pub fn stage(self, spec: &LoadSpec, is_idle: impl Fn(KeyspaceId) -> bool) -> Result<TenantChange, TenantError> {
         let name = &spec.keyspace;
-        if name == KeyspaceId::DEFAULT_NAME {
-            return Err(TenantError::Invalid(format!("keyspace {name:?} is loaded in place")));
+        let is_default = name == KeyspaceId::DEFAULT_NAME;
+        if is_default && spec.is_move {
+            return Err(TenantError::Invalid(format!(
+                "keyspace {name:?} is the cluster's own, and stays"
+            )));
         }
         check_text("key", &spec.key)?;
         if let Some((id, holder)) = &spec.order
@@ -148,6 +151,12 @@ impl<'a> TenantMap<'a> {
         }
         self.check_target(name, spec.replaces)?;
         let (order, mut change) = (spec.order.clone().map(|(id, _)| id), TenantChange::default());
+        // Members below that level take the first keyspace for `default`.
+        if is_default && self.level() < FeatureLevel::CLOSED && !self.raise_level(&mut change) {
+            return Err(TenantError::Invalid(format!(
+                "members of an earlier release cannot replace keyspace {name:?}; finish the upgrade"
+            )));
+        }
         let rivals: Vec<KeyspaceId> = match self.load_into(name) {
             Some((_, load)) if (&load.key, load.replaces, &load.order) == (&spec.key, spec.replaces, &order) => {
                 return Ok(change);
@@ -215,6 +224,7 @@ impl<'a> TenantMap<'a> {
         change.map.keyspaces.insert(id, Some(hidden));
         change.map.counters = Some(Counters {
             next_keyspace: id.0 + 1,
+            default_loads: self.state.counters.default_loads + u32::from(is_default),
             ..self.state.counters
         });
         Ok(change)
@@ -357,7 +367,9 @@ impl<'a> TenantMap<'a> {
         self.end_preparation(id, &mut change);
         self.end_departure(&settings.name, &mut change);
         self.set_state(id, TenantState::Live, &mut change);
-        self.close_hosts_for(&self.tenant(id), &mut change);
+        if !settings.is_default() {
+            self.close_hosts_for(&self.tenant(id), &mut change);
+        }
         Ok(change)
     }
 

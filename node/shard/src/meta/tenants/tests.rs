@@ -115,7 +115,7 @@ fn the_level_closes_new_tenants_and_those_with_a_ca_and_leaves_the_others_to_the
     meta.run(|map| Ok(map.upkeep(0, || None)));
     meta.run(|map| map.put_keyspace("red", &without_port(layout()), false, None));
     meta.run(|map| map.put_keyspace("blue", &layout(), false, None));
-    let all = [KeyspaceId::DEFAULT, BLUE, green, red];
+    let all = [KeyspaceId::FIRST, BLUE, green, red];
     assert_eq!(
         all.map(|id| meta.map().admits_cluster_clients(id)),
         [true, true, false, false]
@@ -338,6 +338,74 @@ fn a_member_that_joins_and_never_reports_changes_nothing_for_a_deletion_or_a_loa
     ));
 }
 
+fn load_of_default(replaces: KeyspaceId) -> LoadSpec {
+    LoadSpec {
+        keyspace: "default".to_owned(),
+        order: None,
+        ..rollback(replaces, "")
+    }
+}
+
+#[test]
+fn loads_of_default_make_no_tenant_and_leave_it_undeletable() {
+    let mut meta = Meta::default();
+    let members = [(MemberId(1), MemberRecord::default())].into();
+    meta.run(|map| Ok(TenantChange::founding(map.state.initial_map(&members)?)));
+    let (spec, uid) = (
+        load_of_default(KeyspaceId::FIRST),
+        meta.map().tenant(KeyspaceId::FIRST).uid,
+    );
+    let moved = LoadSpec {
+        is_move: true,
+        ..spec.clone()
+    };
+    assert!(matches!(
+        meta.map().stage(&moved, |_| false),
+        Err(TenantError::Invalid(_))
+    ));
+    meta.run(|map| map.stage(&spec, |_| false));
+    meta.run(|map| Ok(map.cancel_load(KeyspaceId(2), None, 0)));
+    assert_eq!(meta.0.default_keyspace(), KeyspaceId::FIRST);
+    meta.run(|map| map.stage(&spec, |_| false));
+    meta.run(|map| map.end_load(LOAD, 7));
+    meta.run(|map| map.freeze(LOAD, false));
+    meta.run(|map| map.close(LOAD));
+    let closed = ClosedShards::All(meta.0.keyspaces[&KeyspaceId::FIRST].frozen.unwrap());
+    meta.run(|map| map.swap(LOAD, closed));
+
+    let map = meta.map();
+    assert_eq!((meta.0.default_keyspace(), &map.tenant(LOAD).uid), (LOAD, &uid));
+    assert!(!meta.0.has_had_tenants() && map.admits_cluster_clients(LOAD));
+    assert_eq!(map.undeclared_hosts(), UndeclaredHosts::ServedUntilTenant);
+    assert!(map.delete(&uid, 0, 0).is_err() && map.delete(&uid, 60, 0).is_err());
+    let stored = r#"{"nextGroup":2,"nextKeyspace":4,"nextOperation":2,"defaultLoads":2}"#;
+    assert_eq!(serde_json::from_str::<Counters>(stored).unwrap(), meta.0.counters);
+    meta.run(|map| map.put_keyspace("blue", &layout(), false, None));
+    assert!(meta.0.has_had_tenants());
+}
+
+#[test]
+fn the_level_waits_for_a_load_in_place_until_it_ends_or_a_staged_one_takes_its_place() {
+    let mut meta = Meta::new();
+    meta.0.keyspaces.get_mut(&KeyspaceId::FIRST).unwrap().loading = true;
+    let upkeep: Request = |map| Ok(map.upkeep(0, || None));
+    let stage: Request = |map| map.stage(&load_of_default(KeyspaceId::FIRST), |_| false);
+    meta.run(upkeep);
+    assert!(meta.map().is_loaded_in_place(KeyspaceId::FIRST));
+
+    let mut mixed = meta.clone();
+    mixed.0.members.insert(MemberId(2), MemberRecord::default());
+    assert!(matches!(stage(mixed.map()), Err(TenantError::Invalid(_))));
+    let mut ended = meta.clone();
+    ended.run(|map| Ok(map.state.end_load("default")?.into()));
+    ended.run(upkeep);
+    meta.run(stage);
+    for meta in [ended, meta] {
+        assert_eq!(meta.map().level(), FeatureLevel::CLOSED);
+        assert!(!meta.map().is_loaded_in_place(KeyspaceId::FIRST));
+    }
+}
+
 #[test]
 fn a_new_cluster_has_this_releases_level_before_any_member_has_reported() {
     let mut meta = Meta::default();
@@ -375,7 +443,7 @@ fn undeclared_hosts_end_with_the_first_tenant_and_not_with_a_test_or_a_stage() {
 
     empty.run(|map| map.put_keyspace("blue", &layout(), false, None));
     assert_eq!(empty.map().undeclared_hosts(), UndeclaredHosts::Refused);
-    empty.0.keyspaces.retain(|id, _| *id == KeyspaceId::DEFAULT);
+    empty.0.keyspaces.retain(|id, _| *id == KeyspaceId::FIRST);
     assert_eq!(empty.map().undeclared_hosts(), UndeclaredHosts::Refused);
 }
 

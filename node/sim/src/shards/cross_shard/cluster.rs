@@ -226,7 +226,7 @@ async fn act(simulation: Rc<Simulation>, workload: Workload, client: usize) {
 /// Gives the shard of a put another leader, and sometimes the sequencer too.
 fn move_leaders(shell: &Shell, request: &Request, rng: &mut Rng) {
     let map = shell.layer.shard_maps.current();
-    let (Request::Write(Command::Put(put)), Some(table)) = (request, map.table(KeyspaceId::DEFAULT)) else {
+    let (Request::Write(Command::Put(put)), Some(table)) = (request, map.table(KeyspaceId::FIRST)) else {
         return;
     };
     let shard = table.shard_of(&put.key).group;

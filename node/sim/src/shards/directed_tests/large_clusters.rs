@@ -61,7 +61,7 @@ impl ScriptedCluster {
         let version = Cell::new(0);
         self.settle("the shards are in place", |map| {
             let is_still = version.replace(map.version) == map.version && map.operations.is_empty();
-            is_still && map.shards_of(KeyspaceId::DEFAULT).len() == shards as usize
+            is_still && map.shards_of(KeyspaceId::FIRST).len() == shards as usize
         });
     }
 

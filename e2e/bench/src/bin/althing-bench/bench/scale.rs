@@ -3,10 +3,9 @@
 use std::path::PathBuf;
 
 use althing_bench::scale::{self, CORES_MIN, ClusterShape, Options, Workload, chart};
-use althing_harness::{Error, Result, paths};
+use althing_harness::{Error, Result};
 
-use super::{build, build_clients, build_node, must_be_above_zero, out_folder, write, write_json};
-use crate::PACKAGE;
+use super::{build_clients, build_node, must_be_above_zero, out_folder, write, write_json};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -37,9 +36,9 @@ pub(crate) struct Args {
     /// Path of a built althing-node, instead of building one.
     #[arg(long)]
     node: Option<PathBuf>,
-    /// Directory with built bench-load and bench-streams, instead of building them.
+    /// Path of a built althing-bench for the load, instead of building one.
     #[arg(long)]
-    generators: Option<PathBuf>,
+    generator: Option<PathBuf>,
     /// Directory for scale.json and scale.svg [default: docs/bench of the checkout].
     #[arg(long)]
     out: Option<PathBuf>,
@@ -74,7 +73,7 @@ pub(super) fn run(args: Args) -> Result<()> {
         rounds: args.rounds,
         seconds: args.seconds,
         node: args.node.map_or_else(build_node, Ok)?,
-        generators: args.generators.map_or_else(build_generators, Ok)?,
+        generator: args.generator.map_or_else(build_clients, Ok)?,
     })?;
     let out = out_folder(args.out)?;
     write_json(&out.join("scale.json"), &report)?;
@@ -85,9 +84,4 @@ pub(super) fn run(args: Args) -> Result<()> {
     );
     println!("scale.json and scale.svg are in {}", out.display());
     Ok(())
-}
-
-fn build_generators() -> Result<PathBuf> {
-    build_clients()?;
-    Ok(build(PACKAGE, "bench-load", &paths::target(), &[])?.with_file_name(""))
 }

@@ -9,7 +9,7 @@ use althing_bench::kubernetes;
 use althing_harness::Result;
 use clap::Args;
 
-use super::count;
+use crate::bench::flags::count;
 
 #[derive(Args)]
 pub(crate) struct Beside {

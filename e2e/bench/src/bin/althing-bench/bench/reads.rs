@@ -1,78 +1,55 @@
-//! `cargo xtask bench reads`: writes the figures for docs/bench and prints tables. xtask builds and starts this
-//! program.
+//! `cargo xtask bench reads`.
 
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::path::PathBuf;
 
 use althing_bench::reads::report::{Latency, ModeLine, Report};
 use althing_bench::reads::{self, Options, chart};
 use althing_bench::report::{list, table};
 use althing_harness::{Error, Result};
-use clap::Parser;
+use clap::Args;
 use comfy_table::Table;
 
-#[derive(Parser)]
-#[command(
-    name = "cargo xtask bench reads",
-    about = "The ways to answer linearizable reads side by side, at five emulated sites"
-)]
-struct Cli {
+use super::flags::count;
+use super::{build_node, out_folder, write, write_json};
+
+#[derive(Args)]
+pub(crate) struct Reads {
     /// Number of turns of every mode.
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=20))]
+    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=20))]
     rounds: u64,
     /// Length of a turn in seconds.
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=600))]
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: u64,
-    /// Puts per thousand requests.
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1000))]
+    /// Puts per thousand requests; the others are gets.
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..=1000))]
     writes_per_mille: u16,
     /// Number of times that a responder is killed, and that the roster changes and changes back.
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=20))]
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=20))]
     trials: u64,
-    /// Program of the members.
+    /// Path of a built althing-node, instead of building one.
     #[arg(long)]
-    node: PathBuf,
-    /// Folder for reads.json and reads.svg.
+    node: Option<PathBuf>,
+    /// Folder for reads.json and reads.svg [default: docs/bench of the checkout].
     #[arg(long)]
-    out: PathBuf,
+    out: Option<PathBuf>,
 }
 
-fn main() -> ExitCode {
-    match run(Cli::parse()) {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
-        Err(error) => {
-            eprintln!("bench reads: {error}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
-/// Returns whether the history is linearizable; otherwise the figures are worthless.
-fn run(cli: Cli) -> Result<bool> {
-    let count = |number| usize::try_from(number).expect("invariant: the range of the flag");
+pub(super) fn run(cli: Reads) -> Result<()> {
     let report = reads::reads(&Options {
         rounds: count(cli.rounds),
         seconds: cli.seconds,
         writes_per_mille: cli.writes_per_mille,
         trials: count(cli.trials),
-        node: cli.node,
+        node: cli.node.map_or_else(build_node, Ok)?,
     })?;
-    fs::create_dir_all(&cli.out).map_err(Error::io("create", &cli.out))?;
-    write(
-        &cli.out.join("reads.json"),
-        &althing_bench::result_file::render(&report),
-    )?;
-    write(&cli.out.join("reads.svg"), &chart::svg(&report))?;
+    let out = out_folder(cli.out)?;
+    write_json(&out.join("reads.json"), &report)?;
+    write(&out.join("reads.svg"), &chart::svg(&report))?;
     println!("\n{}\n\n{}\n", latencies(&report), costs(&report));
     print_trials(&report);
-    println!("reads.json and reads.svg are in {}", cli.out.display());
-    Ok(report.judged.linearizable)
-}
-
-fn write(path: &Path, text: &str) -> Result<()> {
-    fs::write(path, text).map_err(Error::io("write", path))
+    println!("reads.json and reads.svg are in {}", out.display());
+    let worthless = || Error::refused("the history is not linearizable", "report this as a bug");
+    report.judged.linearizable.then_some(()).ok_or_else(worthless)
 }
 
 /// Latencies by site and mode.

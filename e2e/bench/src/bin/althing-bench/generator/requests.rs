@@ -1,5 +1,4 @@
 //! The requests of `cargo xtask bench scale` that etcd's `benchmark` cannot make. It takes that tool's flags, and prints its lines.
-#![allow(clippy::disallowed_methods, reason = "benchmarks read clocks")]
 
 use std::cell::Cell;
 use std::error::Error;
@@ -10,7 +9,7 @@ use althing_proto::etcdserverpb::kv_client::KvClient;
 use althing_proto::etcdserverpb::request_op::Request;
 use althing_proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 use bytes::Bytes;
-use clap::{Parser, ValueEnum};
+use clap::Args;
 use futures::future::try_join_all;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
@@ -22,8 +21,8 @@ const MIXED_PUT_EVERY: usize = 20;
 /// A member that hangs ends the run.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum RequestKind {
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RequestKind {
     /// Puts of all keys.
     Put,
     /// Linearizable reads of all keys.
@@ -34,9 +33,8 @@ enum RequestKind {
     Contended,
 }
 
-#[derive(Parser)]
-struct Flags {
-    kind: RequestKind,
+#[derive(Args)]
+pub(crate) struct Flags {
     #[arg(long, value_delimiter = ',', required = true)]
     endpoints: Vec<String>,
     #[arg(long)]
@@ -102,15 +100,14 @@ async fn try_send(kv: &mut KvClient<Channel>, kind: RequestKind, number: usize, 
 }
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Box<dyn Error>> {
-    let flags = Flags::parse();
+pub(super) async fn run(kind: RequestKind, flags: Flags) -> Result<(), Box<dyn Error>> {
     let value = Bytes::from(vec![b'.'; flags.val_size]);
     let mut connections = Vec::new();
     for address in flags.endpoints.iter().cycle().take(flags.conns.get()) {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?.timeout(REQUEST_TIMEOUT);
         connections.push(KvClient::new(endpoint.connect().await?));
     }
-    if matches!(flags.kind, RequestKind::Get | RequestKind::Mixed) {
+    if matches!(kind, RequestKind::Get | RequestKind::Mixed) {
         let fill = async |number: usize| send(&mut connections[0].clone(), RequestKind::Put, number, &value).await;
         try_join_all((0..KEYS).map(&fill)).await?;
     }
@@ -120,7 +117,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         while sent.get() < flags.total.get() {
             // Consecutive requests go to different shards.
             let (number, begun) = (sent.replace(sent.get() + 1) * 37, Instant::now());
-            send(&mut kv, flags.kind, number, &value).await?;
+            send(&mut kv, kind, number, &value).await?;
             latencies.push(begun.elapsed());
         }
         Ok::<_, Status>(latencies)

@@ -1,0 +1,82 @@
+//! A keyspace is never created empty and open while keys are due for it.
+//!
+//! A layout that was declared before its cluster's restore ended never gets an empty keyspace. If that restore has not filled it, it has
+//! a restore of its own from the same backups, which succeeds or says why not.
+
+use althing_admin::transfer::is_loading;
+use althing_crds::names::DEFAULT_KEYSPACE;
+use althing_crds::{RestoreSource, ShardLayout};
+
+use super::{LayoutObserved, LayoutPlan, LayoutStep, Obstacle, Seen};
+use crate::Reason;
+
+/// The orders that bring keys to a layout's keyspace, beside its own `spec.restoreFrom`.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct PendingLoads {
+    /// Whether the cluster has `spec.restoreFrom`.
+    pub cluster_declares_restore: bool,
+    /// The backups of the restore of all keyspaces that the cluster was created with, unless that had ended before the layout was declared.
+    pub cluster_restore: Option<RestoreSource>,
+    /// Whether a migration from an etcd is to fill it.
+    pub awaits_import: bool,
+}
+
+/// The restore that a closed keyspace is to have.
+#[derive(Clone, PartialEq, Debug)]
+pub struct KeyspaceRestore {
+    /// The backups.
+    pub source: RestoreSource,
+    /// Whether they are the cluster's, because the layout names none.
+    pub is_inherited: bool,
+    /// The UID of the tenant whose backups are meant, if that is known.
+    pub tenant: Option<String>,
+}
+
+/// Closes a new keyspace for its load. Returns the restore of one that is closed already.
+pub(super) fn await_keys(
+    layout: &ShardLayout,
+    observed: &LayoutObserved,
+    loads: &PendingLoads,
+    plan: &mut LayoutPlan,
+) -> Option<KeyspaceRestore> {
+    let (Seen::Layout(map), None, None) = (&observed.layout, &plan.obstacle, &layout.metadata.deletion_timestamp)
+    else {
+        return None;
+    };
+    let present = map
+        .keyspaces
+        .iter()
+        .find(|present| present.name == layout.spec.keyspace);
+    if present.is_some_and(|present| !present.loading) {
+        return None;
+    }
+    if is_loading(&map.keyspaces, DEFAULT_KEYSPACE)
+        && (loads.cluster_declares_restore || loads.cluster_restore.is_some())
+    {
+        let message = format!(
+            "RaftCluster {} is being restored: see its conditions",
+            layout.spec.cluster_ref.name
+        );
+        *plan = LayoutPlan::obstacle(Reason::Restoring, message, false);
+        return None;
+    }
+    let source = layout.spec.restore_from.as_ref().or(loads.cluster_restore.as_ref());
+    for (step, _) in &mut plan.steps {
+        if let LayoutStep::Put(request) = step {
+            request.loading = present.is_none() && (source.is_some() || loads.awaits_import);
+        }
+    }
+    let (source, is_inherited) = (present.and(source)?.clone(), layout.spec.restore_from.is_none());
+    plan.obstacle = Some(Obstacle {
+        reason: Reason::Restoring,
+        message: "clients are refused until its restore is complete".to_owned(),
+        stuck: false,
+    });
+    // Unless the layout names a backup, it means the tenant that it had.
+    let former = layout.status.as_ref().filter(|_| is_inherited);
+    Some(KeyspaceRestore {
+        source,
+        is_inherited,
+        tenant: layout.spec.tenant_uid.clone().or_else(|| former?.tenant_uid.clone()),
+    })
+}
