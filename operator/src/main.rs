@@ -24,6 +24,7 @@ mod events;
 mod finalizer;
 mod layout;
 mod metrics;
+mod migration;
 mod ownership;
 mod recovery;
 mod runtime;

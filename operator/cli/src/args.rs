@@ -91,7 +91,7 @@ pub(crate) enum Command {
         name: Option<String>,
         #[cfg(feature = "kubernetes")]
         #[command(flatten)]
-        unusual: crate::day_two::args::Unusual,
+        unusual: crate::maintenance::args::Unusual,
     },
     /// Print environment variables for etcdctl: eval "$(althing connect NAME)"
     Connect {
@@ -114,7 +114,7 @@ pub(crate) enum Command {
     // What is done with a running cluster.
     #[cfg(feature = "kubernetes")]
     #[command(flatten)]
-    DayTwo(Box<crate::day_two::args::DayTwo>),
+    Maintenance(Box<crate::maintenance::args::Maintenance>),
     /// Write, read and watch keys
     Kv(Kv),
     /// Query keys and their history in SQL

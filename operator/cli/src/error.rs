@@ -305,7 +305,7 @@ pub(crate) enum Error {
     /// What people do with a running cluster cannot be done; the text says why, and what to do.
     #[cfg(feature = "kubernetes")]
     #[error("{0}")]
-    DayTwo(String),
+    Maintenance(String),
     /// Standard output cannot be written.
     #[error("cannot print: {0}")]
     Print(#[from] io::Error),

@@ -26,13 +26,13 @@ macro_rules! eprintln {
 mod args;
 mod connect;
 mod connection;
-#[cfg(feature = "kubernetes")]
-mod day_two;
 mod error;
 #[cfg(feature = "kubernetes")]
 mod kubernetes;
 mod kv;
 mod local;
+#[cfg(feature = "kubernetes")]
+mod maintenance;
 mod manifest;
 mod run;
 mod schema;

@@ -11,8 +11,6 @@ use kube::ResourceExt;
 use crate::args::{Cli, Command, DeleteKind, Kind, Place, Scale, Up, deleted};
 use crate::connect;
 use crate::connection;
-#[cfg(feature = "kubernetes")]
-use crate::day_two;
 use crate::error::Error;
 #[cfg(feature = "kubernetes")]
 use crate::kubernetes::Kubernetes;
@@ -20,6 +18,8 @@ use crate::kv;
 use crate::local::control::{ApplyRequest, Client, Objects, Refusal};
 use crate::local::layout::{ClusterKey, Layout};
 use crate::local::supervisor;
+#[cfg(feature = "kubernetes")]
+use crate::maintenance;
 use crate::manifest::{self, Object};
 use crate::show::{
     ON_THIS_MACHINE, Wanted, cluster_of, not_found, only_cluster, paint, print, print_lines, show, show_status,
@@ -173,7 +173,7 @@ async fn dispatch(cli: Cli, plugin: bool) -> Result<(), Error> {
         | Command::Sql(_)
         | Command::Down => {}
         #[cfg(feature = "kubernetes")]
-        Command::DayTwo(_) => {}
+        Command::Maintenance(_) => {}
     }
     let facts = facts(&place, plugin);
     // `down` always concerns this machine.
@@ -335,7 +335,7 @@ async fn in_kubernetes(context: Option<&str>, namespace: Option<&str>, command: 
             let (cluster, layouts) = kubernetes.cluster(&name).await?;
             let lines = kubernetes.why(&cluster, &layouts).await?;
             if let Some(since) = unusual.since {
-                return day_two::explain(since, &unusual, &kubernetes, &cluster, lines).await;
+                return maintenance::explain(since, &unusual, &kubernetes, &cluster, lines).await;
             }
             show_why(&name, &cluster.name_any(), &lines)
         }
@@ -368,7 +368,7 @@ async fn in_kubernetes(context: Option<&str>, namespace: Option<&str>, command: 
             let (kind, name) = deleted(&kind, name.as_deref())?;
             print_lines(&[kubernetes.delete(kind == DeleteKind::Cluster, name).await?])
         }
-        Command::DayTwo(command) => day_two::run(*command, &kubernetes).await,
+        Command::Maintenance(command) => maintenance::run(*command, &kubernetes).await,
         Command::Kv(_) => Err(Error::KeysInKubernetes),
         Command::Sql(_) => Err(Error::SqlInKubernetes),
         #[cfg(feature = "backup")]
@@ -454,7 +454,7 @@ impl Supervised {
                 lines.extend(layouts.iter().flat_map(suggested_splits));
                 #[cfg(feature = "kubernetes")]
                 if let Some(since) = unusual.since {
-                    return day_two::explain_here(since, &unusual, &declared, lines).await;
+                    return maintenance::explain_here(since, &unusual, &declared, lines).await;
                 }
                 show_why(&name, &cluster, &lines)
             }
@@ -488,10 +488,10 @@ impl Supervised {
                 Err(sql::start(&args.arguments, &server.addresses))
             }
             #[cfg(feature = "kubernetes")]
-            Command::DayTwo(command) => {
-                let name = command.of_members().ok_or_else(day_two::only_in_kubernetes)?;
+            Command::Maintenance(command) => {
+                let name = command.of_members().ok_or_else(maintenance::only_in_kubernetes)?;
                 let name = name.to_owned();
-                day_two::run_here(*command, async || self.cluster_of(&name).await).await
+                maintenance::run_here(*command, async || self.cluster_of(&name).await).await
             }
             Command::Down => self.down().await,
             #[cfg(feature = "backup")]

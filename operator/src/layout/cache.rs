@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use althing_crds::ValidatedLayout;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::migration::MigrationQueue;
 use super::snapshot::SnapshotSlot;
 use crate::certificates::KeyspaceCredentials;
+use crate::migration::MigrationQueue;
 
 /// What was found out at some time, from inputs that this text stands for.
 pub(crate) struct Checked<T> {
@@ -37,26 +37,26 @@ impl<T> Checked<T> {
 
 /// Of one layout.
 #[derive(Default)]
-pub(super) struct LayoutRecord {
+pub(crate) struct LayoutRecord {
     /// The resource version that was read last, if the operator has not changed the object since.
-    pub(super) version: Option<String>,
+    pub(crate) version: Option<String>,
     /// The layout after all rules, by its uid.
-    pub(super) valid: Option<(Option<String>, ValidatedLayout)>,
+    pub(crate) valid: Option<(Option<String>, ValidatedLayout)>,
     /// When the layout of this uid was first read.
     first_read: Option<(Option<String>, Instant)>,
     /// When its last request to the meta group ended.
-    pub(super) stepped_at: Option<Instant>,
+    pub(crate) stepped_at: Option<Instant>,
     /// The cluster and the map version of the last revocation that the tenant's shard has committed.
-    pub(super) committed_revocation: Option<(String, u64)>,
-    pub(super) credentials: Option<Checked<KeyspaceCredentials>>,
-    pub(super) delivered: Option<Checked<()>>,
+    pub(crate) committed_revocation: Option<(String, u64)>,
+    pub(crate) credentials: Option<Checked<KeyspaceCredentials>>,
+    pub(crate) delivered: Option<Checked<()>>,
     /// With `status.passwordsVersion`.
-    pub(super) users: Option<Checked<String>>,
+    pub(crate) users: Option<Checked<String>>,
 }
 
 impl LayoutRecord {
     /// A time by which the layout of this uid existed.
-    pub(super) fn first_read(&mut self, uid: Option<String>) -> Instant {
+    pub(crate) fn first_read(&mut self, uid: Option<String>) -> Instant {
         self.first_read.take_if(|(known, _)| *known != uid);
         self.first_read.get_or_insert_with(|| (uid, Instant::now())).1
     }
@@ -64,10 +64,10 @@ impl LayoutRecord {
 
 /// Of the layouts of one cluster.
 #[derive(Default)]
-pub(super) struct SharedRecord {
-    pub(super) snapshot: SnapshotSlot,
+pub(crate) struct SharedRecord {
+    pub(crate) snapshot: SnapshotSlot,
     /// Assigned ports, by the layout's name. The shard map may not show them yet.
-    pub(super) ports: Mutex<BTreeMap<String, u16>>,
+    pub(crate) ports: Mutex<BTreeMap<String, u16>>,
 }
 
 /// Has at most one entry for each layout, and for each cluster that one names.
@@ -96,7 +96,7 @@ impl LayoutCache {
         }
     }
 
-    pub(super) fn shared(&self, cluster: &str) -> Arc<SharedRecord> {
+    pub(crate) fn shared(&self, cluster: &str) -> Arc<SharedRecord> {
         let mut clusters = lock(&self.clusters);
         let shared = clusters
             .get(cluster)
@@ -106,22 +106,22 @@ impl LayoutCache {
         shared
     }
 
-    pub(super) fn arrivals(&self) -> MutexGuard<'_, BTreeMap<String, [String; 2]>> {
+    pub(crate) fn arrivals(&self) -> MutexGuard<'_, BTreeMap<String, [String; 2]>> {
         lock(&self.arrivals)
     }
 
-    pub(super) fn migrations(&self) -> MutexGuard<'_, MigrationQueue> {
+    pub(crate) fn migrations(&self) -> MutexGuard<'_, MigrationQueue> {
         lock(&self.migrations)
     }
 
     /// Takes a layout's record out until [`Self::put`].
-    pub(super) fn take(&self, layout: &str, cluster: &str) -> (LayoutRecord, Arc<SharedRecord>) {
+    pub(crate) fn take(&self, layout: &str, cluster: &str) -> (LayoutRecord, Arc<SharedRecord>) {
         let shared = self.shared(cluster);
         let record = lock(&self.layouts).remove(layout).map(|(record, _)| record);
         (record.unwrap_or_default(), shared)
     }
 
-    pub(super) fn put(&self, layout: String, record: LayoutRecord, shared: Arc<SharedRecord>) {
+    pub(crate) fn put(&self, layout: String, record: LayoutRecord, shared: Arc<SharedRecord>) {
         lock(&self.layouts).insert(layout, (record, shared));
     }
 
@@ -137,7 +137,7 @@ impl LayoutCache {
 
     /// The time until the next of a cluster's regular checks. They are at the same times for all its layouts, which so share a
     /// snapshot, and at others for the next cluster.
-    pub(super) fn until_tick(&self, cluster: &str, period: Duration) -> Duration {
+    pub(crate) fn until_tick(&self, cluster: &str, period: Duration) -> Duration {
         let mut phase = DefaultHasher::new();
         cluster.hash(&mut phase);
         let passed = (self.started.elapsed().as_millis() + u128::from(phase.finish())) % period.as_millis();

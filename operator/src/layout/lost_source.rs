@@ -15,13 +15,13 @@ use kube::core::DeserializeGuard;
 use kube::{Api, ResourceExt};
 
 use super::cache::LayoutRecord;
-use super::migration::{MigrationCluster, depart};
 use super::snapshot::{ClusterSnapshot, cluster_seen};
 use super::{NextTurn, status};
 use crate::backup::Run;
 use crate::cluster::apply::namespace_of;
 use crate::context::Context;
 use crate::error::Error;
+use crate::migration::{MigrationCluster, depart};
 
 /// Opens the tenant or hands it over, or says why a person has to decide.
 pub(super) async fn settle_freeze(

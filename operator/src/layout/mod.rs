@@ -6,16 +6,15 @@
 
 mod act;
 mod adoption;
-mod cache;
+pub(crate) mod cache;
 mod declared;
 mod delivery;
 mod lost_source;
-pub(crate) mod migration;
 mod publish;
 mod relocation;
 mod revocation;
 mod service;
-mod snapshot;
+pub(crate) mod snapshot;
 mod status;
 mod users;
 mod withdrawal;
@@ -538,7 +537,8 @@ impl<'a> LayoutTurn<'a> {
         let has_closed_keyspace = map.keyspaces.iter().any(|keyspace| keyspace.loading);
         let mut loads = pending_restores(self.context, &self.raw, cluster, has_closed_keyspace).await?;
         if self.keyspace().is_none() {
-            let open = migration::open_migrations(self.context, &namespace_of(&self.raw), &self.layout.name).await?;
+            let open =
+                crate::migration::open_migrations(self.context, &namespace_of(&self.raw), &self.layout.name).await?;
             loads.awaits_import = open.iter().any(|one| one.spec.from_etcd.is_some());
         }
         Ok(loads)

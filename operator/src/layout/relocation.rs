@@ -16,7 +16,6 @@ use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
 use super::cache::{LayoutRecord, SharedRecord};
-use super::migration::MigrationCluster;
 use super::service::ANNOTATION_MEMBERS;
 use super::{NextTurn, status};
 use crate::apply_status::Unseen;
@@ -26,6 +25,7 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::events;
 use crate::finalizer::set_finalizer;
+use crate::migration::MigrationCluster;
 use crate::ownership::is_cluster;
 use crate::runtime::turn;
 use crate::tenant_mark::TenantMark;

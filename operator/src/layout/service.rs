@@ -72,7 +72,7 @@ impl Summary for KeyspaceService {
 
 impl SharedRecord {
     /// Reserves a port for a layout: the one that it had `earlier`, or one to which no Service leads.
-    pub(super) fn free_port(
+    pub(crate) fn free_port(
         &self,
         layout: &str,
         earlier: Option<u16>,

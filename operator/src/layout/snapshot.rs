@@ -26,41 +26,41 @@ const MAX_AGE: Duration = Duration::from_secs(1);
 /// The most replicas of a shard: more members make no difference to a layout that does not use them.
 const REPLICAS_MAX: usize = 9;
 
-pub(super) struct ClusterSnapshot {
+pub(crate) struct ClusterSnapshot {
     /// It shows the effect of every step that had ended by then.
-    pub(super) began: Instant,
+    pub(crate) began: Instant,
     expires: Instant,
-    pub(super) cluster: Option<RaftCluster>,
-    pub(super) valid: Option<ValidatedCluster>,
-    pub(super) pods: BTreeMap<Ordinal, Pod>,
-    pub(super) listeners: Listeners,
+    pub(crate) cluster: Option<RaftCluster>,
+    pub(crate) valid: Option<ValidatedCluster>,
+    pub(crate) pods: BTreeMap<Ordinal, Pod>,
+    pub(crate) listeners: Listeners,
     /// Calls the members.
-    pub(super) admin: AdminConnector,
+    pub(crate) admin: AdminConnector,
     /// Whether another installation of the operator owns the cluster, and so its layouts.
-    pub(super) anothers: bool,
+    pub(crate) anothers: bool,
     /// Whether members need a certificate of the operator that it has not read since it started.
-    pub(super) unread: bool,
+    pub(crate) unread: bool,
     /// Whether members or retained volumes may hold keyspaces. The status of a recreated cluster does not say so yet.
-    pub(super) may_have_data: bool,
+    pub(crate) may_have_data: bool,
     map: Seen,
     /// Empty without the map.
-    pub(super) tenants: TenantList,
+    pub(crate) tenants: TenantList,
     /// As the leader lists them.
     conditions: Conditions,
     /// Places in the map: of keyspaces by name, and of members by id.
     keyspaces: BTreeMap<String, usize>,
     members: BTreeMap<String, usize>,
     /// The ports of all keyspaces, and of deleted tenants.
-    pub(super) ports: BTreeSet<u16>,
+    pub(crate) ports: BTreeSet<u16>,
 }
 
 /// The newest snapshot of a cluster. Layouts that ask while one is made wait for it.
 #[derive(Default)]
-pub(super) struct SnapshotSlot(Mutex<Option<Arc<ClusterSnapshot>>>);
+pub(crate) struct SnapshotSlot(Mutex<Option<Arc<ClusterSnapshot>>>);
 
 impl SnapshotSlot {
     /// Fails if the API server does not answer.
-    pub(super) async fn get(
+    pub(crate) async fn get(
         &self,
         context: &Context,
         namespace: &str,
@@ -76,19 +76,19 @@ impl SnapshotSlot {
     }
 
     #[cfg(test)]
-    pub(super) fn expire(&self) {
+    pub(crate) fn expire(&self) {
         *self.0.try_lock().expect("no reconciliation runs") = None;
     }
 }
 
 impl ClusterSnapshot {
-    pub(super) fn leader(&self) -> Result<&str, Error> {
+    pub(crate) fn leader(&self) -> Result<&str, Error> {
         let leader = self.listeners.leader.as_deref();
         leader.ok_or_else(|| Error::Stale("there is no leader to ask".into()))
     }
 
     /// Whether the leader has answered.
-    pub(super) fn has_map(&self) -> bool {
+    pub(crate) fn has_map(&self) -> bool {
         matches!(self.map, Seen::Layout(_))
     }
 
@@ -160,12 +160,12 @@ impl ClusterSnapshot {
         })
     }
 
-    pub(super) fn tenant(&self, keyspace: &str) -> TenantStatus {
+    pub(crate) fn tenant(&self, keyspace: &str) -> TenantStatus {
         TenantStatus::of(keyspace, &self.tenants, &self.conditions)
     }
 
     /// The part of the shard map that a keyspace's layout depends on.
-    pub(super) fn map_for(&self, keyspace: &str) -> Seen {
+    pub(crate) fn map_for(&self, keyspace: &str) -> Seen {
         let Seen::Layout(map) = &self.map else {
             return self.map.clone();
         };

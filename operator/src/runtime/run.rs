@@ -121,7 +121,7 @@ pub(crate) async fn run(settings: Settings) -> Result<(), RunError> {
     let may_stop = async {
         signalled(&mut terminate, &mut interrupt).await;
         if let Some(context) = context.get() {
-            layout::migration::finish_switches(context).await;
+            crate::migration::finish_switches(context).await;
         }
     };
 
@@ -598,13 +598,13 @@ async fn migrations(
         .trigger_backoff(CONTROLLER_RETRY)
         .graceful_shutdown_on(stopped)
         .run(
-            fairly(|one: &KeyspaceMigration| one.name_any(), layout::migration::reconcile),
+            fairly(|one: &KeyspaceMigration| one.name_any(), crate::migration::reconcile),
             turn::error_policy::<KeyspaceMigration>,
             Arc::clone(context),
         )
         .for_each(|outcome| {
             if let Err(controller::Error::ObjectNotFound(gone)) = &outcome {
-                layout::migration::forget(context, gone.namespace.as_deref().unwrap_or_default(), &gone.name);
+                crate::migration::forget(context, gone.namespace.as_deref().unwrap_or_default(), &gone.name);
             }
             ended(outcome, health, &KeyspaceMigration::kind(&()), scope, objects.len());
             std::future::ready(())

@@ -18,10 +18,10 @@ use serde_json::json;
 use super::args::{Backup, Data, InKubernetes, Members, Restore};
 use super::tell;
 use crate::args::Output;
-use crate::day_two::object_name;
-use crate::day_two::wait::{Progress, until};
 use crate::error::Error;
 use crate::kubernetes::Kubernetes;
+use crate::maintenance::object_name;
+use crate::maintenance::wait::{Progress, until};
 use crate::show::only_cluster;
 
 /// How long `--wait` waits. A Job has a day, and may have to wait for a node before.

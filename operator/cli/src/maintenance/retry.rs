@@ -29,7 +29,7 @@ pub(super) async fn run(args: &RetryShard, place: Where<'_>, cluster: &RaftClust
         };
         voters.extend(&replica.voters);
         let stop = |why: String| {
-            Error::DayTwo(format!(
+            Error::Maintenance(format!(
                 "{}: {why}\n  no further member was asked; if the cause is not shard {shard}, ask each with --member",
                 member.name
             ))
@@ -42,13 +42,13 @@ pub(super) async fn run(args: &RetryShard, place: Where<'_>, cluster: &RaftClust
         print_lines(&[format!("{}: shard {shard} runs at {}", place.place(), member.name)])?;
     }
     if voters.is_empty() {
-        return Err(Error::DayTwo(format!(
+        return Err(Error::Maintenance(format!(
             "no such member answers and holds shard {shard}\n  `althing status {name}` names suspended shards"
         )));
     }
     let is_silent = |id: &&String| only.is_none() && statuses.iter().all(|(_, status)| status.member_id != **id);
     match voters.into_iter().find(is_silent) {
-        Some(id) => Err(Error::DayTwo(format!(
+        Some(id) => Err(Error::Maintenance(format!(
             "member {id} holds shard {shard} too, and does not answer\n  run it again when that is back"
         ))),
         None => Ok(()),

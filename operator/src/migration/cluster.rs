@@ -16,16 +16,16 @@ use crate::error::Error;
 use crate::layout::cache::SharedRecord;
 use crate::layout::snapshot::ClusterSnapshot;
 
-pub(in crate::layout) struct MigrationCluster {
+pub(crate) struct MigrationCluster {
     pub(super) name: String,
     pub(super) shared: Arc<SharedRecord>,
-    pub(in crate::layout) snapshot: Arc<ClusterSnapshot>,
+    pub(crate) snapshot: Arc<ClusterSnapshot>,
     /// As of now, unlike the snapshot. `None` if no leader answers.
-    pub(in crate::layout) state: Option<MigrationState>,
+    pub(crate) state: Option<MigrationState>,
 }
 
 /// Tells the source of a move.
-pub(in crate::layout) async fn depart(
+pub(crate) async fn depart(
     snapshot: &ClusterSnapshot,
     keyspace: &str,
     action: &DepartureAction,
@@ -38,12 +38,7 @@ pub(in crate::layout) async fn depart(
 }
 
 impl MigrationCluster {
-    pub(in crate::layout) async fn observe(
-        context: &Context,
-        namespace: &str,
-        name: &str,
-        keyspace: &str,
-    ) -> Result<Self, Error> {
+    pub(crate) async fn observe(context: &Context, namespace: &str, name: &str, keyspace: &str) -> Result<Self, Error> {
         let shared = context.layout_cache.shared(&format!("{namespace}/{name}"));
         let snapshot = shared.snapshot.get(context, namespace, name).await?;
         let mut cluster = Self {

@@ -84,7 +84,7 @@ fn told(from: &str, leads: &BTreeMap<String, usize>) -> String {
 pub(super) async fn run(args: &TransferLeader, place: Where<'_>, cluster: &RaftCluster) -> Result<(), Error> {
     let members = Members::find(place, cluster, Purpose::Change).await?;
     let (asked, statuses): (Vec<&Member>, Vec<NodeStatus>) = members.statuses().await.into_iter().unzip();
-    let transfer = decide(&statuses, args.from.as_deref(), args.to.as_deref()).map_err(Error::DayTwo)?;
+    let transfer = decide(&statuses, args.from.as_deref(), args.to.as_deref()).map_err(Error::Maintenance)?;
     let from = transfer.from;
     let member = asked.iter().find(|member| member.name == from.name);
     let member = *member.ok_or_else(|| Error::NoMember(cluster.name_any()))?;
@@ -109,7 +109,7 @@ pub(super) async fn run(args: &TransferLeader, place: Where<'_>, cluster: &RaftC
         }
     }
     if let Some(first) = refusals.first() {
-        return Err(Error::DayTwo(format!(
+        return Err(Error::Maintenance(format!(
             "{} still leads {} of {} shards; {first}\n  run it again in a moment",
             from.name,
             refusals.len(),

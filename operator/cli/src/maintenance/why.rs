@@ -157,7 +157,7 @@ pub(super) async fn run(
     told: Vec<String>,
 ) -> Result<(), Error> {
     let windows = Windows::new(since, args.until.unwrap_or_default(), args.before).map_err(|error| {
-        Error::DayTwo(format!(
+        Error::Maintenance(format!(
             "{error}\n  choose other times for --since, --until or --before"
         ))
     })?;

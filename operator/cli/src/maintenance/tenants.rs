@@ -23,12 +23,12 @@ async fn read<'a>(members: &'a Members, cluster: &str) -> Result<(&'a Member, Te
     let statuses = members.statuses().await;
     let name = leader(statuses.iter().map(|(_, status)| status)).map(|status| &status.name);
     let Some(member) = members.reached.iter().find(|member| Some(&member.name) == name) else {
-        return Err(Error::DayTwo(format!(
+        return Err(Error::Maintenance(format!(
             "no member that answers leads the cluster\n  `althing why {cluster}` says why"
         )));
     };
     let listed = member.admin.tenants().await.map_err(AdminError::cause).map_err(|why| {
-        Error::DayTwo(format!(
+        Error::Maintenance(format!(
             "{} lists no tenants: {why}\n  `althing status {cluster}` shows the members",
             member.name
         ))
@@ -69,7 +69,7 @@ pub(super) async fn list(args: &Tenants, place: Where<'_>, cluster: &RaftCluster
             ]
         });
     print(&match args.output {
-        Output::Json | Output::Yaml => rendered(args.output, &json!(listed)).map_err(Error::DayTwo)?,
+        Output::Json | Output::Yaml => rendered(args.output, &json!(listed)).map_err(Error::Maintenance)?,
         Output::Table | Output::Wide => paint().table(
             &["KEYSPACE", "UID", "PHASE", "STATE", "PORT", "PURGE-AT"],
             rows.chain(left).collect(),
@@ -89,7 +89,7 @@ pub(super) async fn purge(
         let declared = layouts.iter().find(|layout| layout.spec.keyspace == left.keyspace);
         // The member refuses to forget one that has not moved, and says why.
         if let Some(layout) = declared.filter(|_| !force && left.phase == DeparturePhase::Moved) {
-            return Err(Error::DayTwo(format!(
+            return Err(Error::Maintenance(format!(
                 "ShardLayout {} still declares {} in {cluster}, and would get a new, empty tenant without users at its address\n  \
                  first move the layout to {}, or add --force if you want that",
                 layout.name_any(),
@@ -103,14 +103,14 @@ pub(super) async fn purge(
             .depart(&left.keyspace, &forget)
             .await
             .map_err(AdminError::cause)
-            .map_err(Error::DayTwo)?;
+            .map_err(Error::Maintenance)?;
         return print_lines(&[format!(
             "the name {} is free in {cluster}; tenant {uid} has left for {}, and its layout must name the cluster that serves it",
             left.keyspace, left.to_name
         )]);
     }
     let Some(tenant) = listed.tenants.iter().find(|tenant| tenant.uid == *uid) else {
-        return Err(Error::DayTwo(format!(
+        return Err(Error::Maintenance(format!(
             "{cluster} has no tenant {uid}\n  `althing tenants {cluster}` lists the UIDs"
         )));
     };
@@ -121,9 +121,9 @@ pub(super) async fn purge(
             .delete_tenant(uid, 0)
             .await
             .map_err(AdminError::cause)
-            .map_err(Error::DayTwo)?;
+            .map_err(Error::Maintenance)?;
     } else if tenant.phase != TenantPhase::Dropping {
-        return Err(Error::DayTwo(format!(
+        return Err(Error::Maintenance(format!(
             "tenant {uid} (keyspace {name}) is not deleted\n  first delete its ShardLayout, with deletionPolicy Delete"
         )));
     }

@@ -86,7 +86,7 @@ async fn reader_secret(kubernetes: &Kubernetes, cluster: &str) -> Result<Secret,
     let (namespace, lease) = installation
         .and_then(|installation| installation.split_once('/'))
         .ok_or_else(|| {
-            Error::DayTwo(format!(
+            Error::Maintenance(format!(
                 "no operator has taken {cluster} on, so it has no readers' Secret"
             ))
         })?;

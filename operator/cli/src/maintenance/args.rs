@@ -9,7 +9,7 @@ use crate::args::Output;
 
 /// What to do with a running cluster.
 #[derive(Subcommand, Debug)]
-pub(crate) enum DayTwo {
+pub(crate) enum Maintenance {
     /// Transfer leadership to another member, such as before maintenance
     TransferLeader(TransferLeader),
     /// Check whether `kubectl drain` would succeed now, and what blocks it
@@ -32,16 +32,19 @@ pub(crate) enum DayTwo {
     Recover(Recover),
 }
 
-impl DayTwo {
+impl Maintenance {
     /// The cluster, if the command concerns its members only: then they may run on this machine too.
     pub(crate) fn of_members(&self) -> Option<&str> {
         match self {
-            DayTwo::TransferLeader(args) => Some(&args.cluster),
-            DayTwo::RetryShard(args) => Some(&args.cluster),
-            DayTwo::Top(args) => Some(&args.cluster),
-            DayTwo::Tenants(args) | DayTwo::HostNames(args) => Some(&args.cluster),
-            DayTwo::Purge(args) => Some(&args.cluster),
-            DayTwo::DrainCheck(_) | DayTwo::Split(_) | DayTwo::SupportBundle(_) | DayTwo::Recover(_) => None,
+            Maintenance::TransferLeader(args) => Some(&args.cluster),
+            Maintenance::RetryShard(args) => Some(&args.cluster),
+            Maintenance::Top(args) => Some(&args.cluster),
+            Maintenance::Tenants(args) | Maintenance::HostNames(args) => Some(&args.cluster),
+            Maintenance::Purge(args) => Some(&args.cluster),
+            Maintenance::DrainCheck(_)
+            | Maintenance::Split(_)
+            | Maintenance::SupportBundle(_)
+            | Maintenance::Recover(_) => None,
         }
     }
 }

@@ -26,8 +26,8 @@ use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 use kube::{Api, ResourceExt};
 
-pub(super) use self::cluster::{MigrationCluster, depart};
-pub(super) use self::queue::{MigrationQueue, open_migrations};
+pub(crate) use self::cluster::{MigrationCluster, depart};
+pub(crate) use self::queue::{MigrationQueue, open_migrations};
 use crate::apply_status::Unseen;
 use crate::backup::job_state;
 use crate::cluster::apply::namespace_of;

@@ -38,7 +38,7 @@ struct OpenMigration {
 }
 
 #[derive(Default)]
-pub(in crate::layout) struct MigrationQueue {
+pub(crate) struct MigrationQueue {
     /// Those that have begun and not ended, by `namespace/migration`.
     open: BTreeMap<String, OpenMigration>,
     is_closed: bool,
@@ -116,7 +116,7 @@ impl MigrationQueue {
 }
 
 /// The migrations of a layout that have not ended.
-pub(in crate::layout) async fn open_migrations(
+pub(crate) async fn open_migrations(
     context: &Context,
     namespace: &str,
     layout: &str,

@@ -19,11 +19,11 @@ pub(super) async fn list(args: &Tenants, place: Where<'_>, cluster: &RaftCluster
     for member in &members.reached {
         match member.admin.host_names().await.map_err(AdminError::cause) {
             Ok(names) if matches!(args.output, Output::Table | Output::Wide) => return print(&text(paint(), &names)),
-            Ok(names) => return print(&rendered(args.output, &json!(names)).map_err(Error::DayTwo)?),
+            Ok(names) => return print(&rendered(args.output, &json!(names)).map_err(Error::Maintenance)?),
             Err(error) => why = format!("{}: {error}", member.name),
         }
     }
-    Err(Error::DayTwo(format!(
+    Err(Error::Maintenance(format!(
         "no member lists host names ({why})\n  members before 0.2.0 know none; `althing status {}` shows the members",
         args.cluster
     )))

@@ -298,7 +298,7 @@ pub(super) async fn run(args: &DrainCheck, kubernetes: &Kubernetes) -> Result<()
         .map_err(|error| kubernetes.failed("cannot read the node", error))?
         .is_none()
     {
-        return Err(Error::DayTwo(format!(
+        return Err(Error::Maintenance(format!(
             "there is no node {} {}\n  `kubectl get nodes` lists them",
             args.node,
             kubernetes.place()
@@ -330,12 +330,12 @@ pub(super) async fn run(args: &DrainCheck, kubernetes: &Kubernetes) -> Result<()
     drain.notes.extend(unchecked);
     match (args.output, told(&drain)) {
         (Output::Table | Output::Wide, Ok(text)) => print(&text),
-        (Output::Table | Output::Wide, Err(text)) => Err(Error::DayTwo(text)),
+        (Output::Table | Output::Wide, Err(text)) => Err(Error::Maintenance(text)),
         (Output::Json | Output::Yaml, told) => {
             let mut value = json!(drain);
             value["passes"] = json!(told.is_ok());
             print(&rendered(args.output, &value).map_err(Error::Supervisor)?)?;
-            told.map(drop).map_err(Error::DayTwo)
+            told.map(drop).map_err(Error::Maintenance)
         }
     }
 }

@@ -107,7 +107,7 @@ impl Members {
         }
         match members.missing.first() {
             None => Err(Error::NoMember(name)),
-            Some((member, why)) => Err(Error::DayTwo(format!(
+            Some((member, why)) => Err(Error::Maintenance(format!(
                 "no member of {name} can be called; {member}: {why}\n  `althing why {name}` says which members run"
             ))),
         }

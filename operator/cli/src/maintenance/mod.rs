@@ -25,62 +25,63 @@ use std::time::Duration;
 use althing_crds::{RaftCluster, ShardLayout};
 use k8s_openapi::jiff::Timestamp;
 
-use self::args::{DayTwo, Unusual};
+use self::args::{Maintenance, Unusual};
 use self::members::Where;
 use crate::error::Error;
 use crate::kubernetes::Kubernetes;
 use crate::view::paint::age;
 
 /// Runs a command for a cluster in Kubernetes.
-pub(crate) async fn run(command: DayTwo, kubernetes: &Kubernetes) -> Result<(), Error> {
+pub(crate) async fn run(command: Maintenance, kubernetes: &Kubernetes) -> Result<(), Error> {
     match command {
-        DayTwo::TransferLeader(args) => {
+        Maintenance::TransferLeader(args) => {
             let (cluster, _) = kubernetes.cluster(&args.cluster).await?;
             transfer::run(&args, Where::Kubernetes(kubernetes), &cluster).await
         }
-        DayTwo::Top(args) => {
+        Maintenance::Top(args) => {
             let read = async || Ok(kubernetes.cluster(&args.cluster).await?.0);
             top::run(&args, Where::Kubernetes(kubernetes), read).await
         }
-        DayTwo::Tenants(args) => {
+        Maintenance::Tenants(args) => {
             let (cluster, _) = kubernetes.cluster(&args.cluster).await?;
             tenants::list(&args, Where::Kubernetes(kubernetes), &cluster).await
         }
-        DayTwo::HostNames(args) => {
+        Maintenance::HostNames(args) => {
             let (cluster, _) = kubernetes.cluster(&args.cluster).await?;
             host_names::list(&args, Where::Kubernetes(kubernetes), &cluster).await
         }
-        DayTwo::Purge(args) => {
+        Maintenance::Purge(args) => {
             let declared = kubernetes.cluster(&args.cluster).await?;
             tenants::purge(&args, Where::Kubernetes(kubernetes), &declared).await
         }
-        DayTwo::RetryShard(args) => {
+        Maintenance::RetryShard(args) => {
             let (cluster, _) = kubernetes.cluster(&args.cluster).await?;
             retry::run(&args, Where::Kubernetes(kubernetes), &cluster).await
         }
-        DayTwo::DrainCheck(args) => drain::run(&args, kubernetes).await,
-        DayTwo::Split(args) => split::run(&args, kubernetes).await,
-        DayTwo::SupportBundle(args) => bundle::run(&args, kubernetes).await,
-        DayTwo::Recover(args) => recover::run(&args, kubernetes).await,
+        Maintenance::DrainCheck(args) => drain::run(&args, kubernetes).await,
+        Maintenance::Split(args) => split::run(&args, kubernetes).await,
+        Maintenance::SupportBundle(args) => bundle::run(&args, kubernetes).await,
+        Maintenance::Recover(args) => recover::run(&args, kubernetes).await,
     }
 }
 
 /// Runs a command that only asks members, for a cluster on this machine. `declared` returns the cluster and its layouts as they are now.
 pub(crate) async fn run_here(
-    command: DayTwo,
+    command: Maintenance,
     declared: impl AsyncFn() -> Result<(RaftCluster, Vec<ShardLayout>), Error>,
 ) -> Result<(), Error> {
     let read = async || Ok::<_, Error>(declared().await?.0);
     match command {
-        DayTwo::TransferLeader(args) => transfer::run(&args, Where::ThisMachine, &read().await?).await,
-        DayTwo::RetryShard(args) => retry::run(&args, Where::ThisMachine, &read().await?).await,
-        DayTwo::Top(args) => top::run(&args, Where::ThisMachine, read).await,
-        DayTwo::Tenants(args) => tenants::list(&args, Where::ThisMachine, &read().await?).await,
-        DayTwo::HostNames(args) => host_names::list(&args, Where::ThisMachine, &read().await?).await,
-        DayTwo::Purge(args) => tenants::purge(&args, Where::ThisMachine, &declared().await?).await,
-        DayTwo::DrainCheck(_) | DayTwo::Split(_) | DayTwo::SupportBundle(_) | DayTwo::Recover(_) => {
-            Err(only_in_kubernetes())
-        }
+        Maintenance::TransferLeader(args) => transfer::run(&args, Where::ThisMachine, &read().await?).await,
+        Maintenance::RetryShard(args) => retry::run(&args, Where::ThisMachine, &read().await?).await,
+        Maintenance::Top(args) => top::run(&args, Where::ThisMachine, read).await,
+        Maintenance::Tenants(args) => tenants::list(&args, Where::ThisMachine, &read().await?).await,
+        Maintenance::HostNames(args) => host_names::list(&args, Where::ThisMachine, &read().await?).await,
+        Maintenance::Purge(args) => tenants::purge(&args, Where::ThisMachine, &declared().await?).await,
+        Maintenance::DrainCheck(_)
+        | Maintenance::Split(_)
+        | Maintenance::SupportBundle(_)
+        | Maintenance::Recover(_) => Err(only_in_kubernetes()),
     }
 }
 
@@ -107,7 +108,7 @@ pub(crate) async fn explain_here(
 
 /// The command needs Kubernetes, and this machine's clusters are meant.
 pub(crate) fn only_in_kubernetes() -> Error {
-    Error::DayTwo(
+    Error::Maintenance(
         "this is for clusters in Kubernetes\n  add --kube, or --context NAME; here, `althing status NAME` shows a cluster, and docs/operate/disaster-recovery.md says how to recover one".to_owned(),
     )
 }

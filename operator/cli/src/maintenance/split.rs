@@ -37,7 +37,7 @@ pub(super) async fn run(args: &Split, kubernetes: &Kubernetes) -> Result<(), Err
     let layout = layouts.get(&args.layout).await;
     let layout = layout.map_err(|error| kubernetes.failed(&format!("cannot read {reference}"), error))?;
     let Some((spec, keys)) = divided(&layout) else {
-        return Err(Error::DayTwo(format!(
+        return Err(Error::Maintenance(format!(
             "the status of {reference} suggests no split\n  \
              it does when a shard has taken many writes for ten minutes; `althing scale --shards N {}` makes more shards in any case",
             args.layout

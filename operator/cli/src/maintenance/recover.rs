@@ -104,7 +104,7 @@ fn agrees() -> Result<bool, Error> {
 pub(super) async fn run(args: &Recover, kubernetes: &Kubernetes) -> Result<(), Error> {
     let (cluster, _) = kubernetes.cluster(&args.cluster).await?;
     if args.lost.is_empty() {
-        return Err(Error::DayTwo(which(&cluster)));
+        return Err(Error::Maintenance(which(&cluster)));
     }
     let name = find_or_make(args, kubernetes, &cluster.name_any()).await?;
     let mut refused = None;
@@ -121,7 +121,7 @@ pub(super) async fn run(args: &Recover, kubernetes: &Kubernetes) -> Result<(), E
     });
     match judged.await? {
         None => {
-            return Err(Error::DayTwo(match refused {
+            return Err(Error::Maintenance(match refused {
                 Some(why) => format!("nothing is done: {why}\n  run it again when that has changed"),
                 None => {
                     format!(
@@ -134,7 +134,7 @@ pub(super) async fn run(args: &Recover, kubernetes: &Kubernetes) -> Result<(), E
         Some(Standing::Asks { may_be_lost, consent }) => {
             print(&question(&may_be_lost, &consent))?;
             if !args.yes && !agrees()? {
-                return Err(Error::DayTwo(
+                return Err(Error::Maintenance(
                     "without your consent nothing is done\n  run it again to agree; scripts add --yes".to_owned(),
                 ));
             }
@@ -203,8 +203,8 @@ async fn follow(kubernetes: &Kubernetes, name: &str) -> Result<(), Error> {
     );
     match ended.await? {
         Some(Ok(message)) => print_lines(&[format!("{}: {message}", kubernetes.place())]),
-        Some(Err(why)) => Err(Error::DayTwo(why)),
-        None => Err(Error::DayTwo(format!(
+        Some(Err(why)) => Err(Error::Maintenance(why)),
+        None => Err(Error::Maintenance(format!(
             "the survivor does not serve yet\n  its log says why; `kubectl describe raftrecovery {name}` says how far it is"
         ))),
     }
