@@ -8,5 +8,6 @@ pub(crate) mod origins;
 pub(crate) mod read_yield;
 pub(crate) mod request_body;
 pub(crate) mod scheduling;
+pub(crate) mod serve;
 pub(crate) mod virtual_hosts;
 pub(crate) mod write_coalescer;

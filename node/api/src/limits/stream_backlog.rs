@@ -3,10 +3,10 @@
 //! A service reads no requests while its responses cannot be sent. They would gather in the buffers of HTTP/2, which nothing counts. So a
 //! task takes them out, and ends the stream when its keyspace has no room for them.
 
+use crate::connection::serve::STREAM_WINDOW;
 use crate::keyspace::ResponseMemory;
 use crate::limits::request_memory::RequestRoom;
 use crate::limits::unsent::guarded;
-use crate::server::STREAM_WINDOW;
 use axum::body::Body;
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
