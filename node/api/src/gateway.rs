@@ -16,8 +16,8 @@ use crate::connection::request_body::{RequestBody, pass_over};
 use crate::errors::deadline_passed;
 use crate::keyspace::{Admission, ResponseMemory};
 use crate::limits::admission::{Entered, Metered, pause, turn_of};
-use crate::limits::request_memory::{ARRIVAL_TIMEOUT, OPERATION_BYTES, RequestRoom, SMALL_MESSAGE_BYTES};
-use crate::limits::response_permit::ResponsePlace;
+use crate::limits::request_memory::{ARRIVAL_TIMEOUT, OPERATION_BYTES, RequestReservation, SMALL_MESSAGE_BYTES};
+use crate::limits::response_permit::ResponsePermit;
 use crate::observe::Observed;
 use crate::services::until;
 use crate::unary;
@@ -107,9 +107,9 @@ pub(crate) async fn answer(
             None => turn_of(admission, method.path.trim_start_matches('/'))?,
         };
         let room = if method.descriptor.is_client_streaming() {
-            RequestRoom::of_stream(memory)
+            RequestReservation::of_stream(memory)
         } else {
-            RequestRoom::of_call(memory)?
+            RequestReservation::of_call(memory)?
         };
         translate(grpc, method, request, bytes_max, room, wait, &mut place).await
     };
@@ -125,9 +125,9 @@ async fn translate(
     method: &Method,
     request: Request<Metered<RequestBody>>,
     bytes_max: usize,
-    room: RequestRoom,
+    room: RequestReservation,
     wait: Duration,
-    place: &mut Option<ResponsePlace>,
+    place: &mut Option<ResponsePermit>,
 ) -> Result<Response<Body>, Status> {
     let (parts, body) = request.into_parts();
     // grpc-gateway calls a malformed deadline an invalid request, and gRPC an internal error.
@@ -179,7 +179,7 @@ async fn call(
     method: &Method,
     parts: Parts,
     requests: BoxStream<'static, Result<DynamicMessage, Status>>,
-    place: &mut Option<ResponsePlace>,
+    place: &mut Option<ResponsePermit>,
 ) -> Result<BoxStream<'static, Result<Bytes, Status>>, Status> {
     let encoder = ProstEncoder::<DynamicMessage>::default();
     let mut request = Request::new(Body::new(EncodeBody::new_client(encoder, requests, None, None)));
@@ -221,7 +221,7 @@ pub(crate) fn metadata(headers: &HeaderMap) -> HeaderMap {
 struct Requests {
     body: Fuse<BodyDataStream>,
     documents: Documents,
-    room: RequestRoom,
+    room: RequestReservation,
     kind: MessageDescriptor,
 }
 

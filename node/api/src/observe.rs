@@ -4,8 +4,8 @@ use crate::errors::message_too_large;
 use crate::keyspace::{Admission, MemoryHold};
 use crate::limits::admission::{Entered, PlatformRequest, beyond_share, turn_of};
 use crate::limits::arrival::Arrivals;
-use crate::limits::request_memory::RequestRoom;
-use crate::limits::response_permit::ResponsePlace;
+use crate::limits::request_memory::RequestReservation;
+use crate::limits::response_permit::ResponsePermit;
 use crate::limits::stream_backlog;
 use crate::observation::RequestObservation;
 use crate::unary;
@@ -242,7 +242,7 @@ where
                     };
                     let (stream, room) = take_room(&*admission, method)?;
                     let room = Arc::new(Mutex::new(room));
-                    place = (method != "other").then(|| ResponsePlace::new(Box::new((stream, Arc::clone(&room)))));
+                    place = (method != "other").then(|| ResponsePermit::new(Box::new((stream, Arc::clone(&room)))));
                     let (parts, body) = request.into_parts();
                     let mut body = axum::body::Body::new(body);
                     if let ("etcdserverpb.Watch/Watch" | "etcdserverpb.Lease/LeaseKeepAlive", Some(memory)) =
@@ -277,14 +277,14 @@ where
 }
 
 /// The place of a stream, and the room of any call. Probes over HTTP are never refused.
-fn take_room(admission: &dyn Admission, method: &str) -> Result<(Option<MemoryHold>, RequestRoom), Status> {
+fn take_room(admission: &dyn Admission, method: &str) -> Result<(Option<MemoryHold>, RequestReservation), Status> {
     if is_stream(method) {
         let stream = admission.open_stream().ok_or_else(|| beyond_share("streams"))?;
-        return Ok((Some(stream), RequestRoom::of_stream(admission.memory())));
+        return Ok((Some(stream), RequestReservation::of_stream(admission.memory())));
     }
     Ok((
         None,
-        RequestRoom::of_call(admission.memory().filter(|_| method != "other"))?,
+        RequestReservation::of_call(admission.memory().filter(|_| method != "other"))?,
     ))
 }
 

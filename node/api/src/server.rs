@@ -5,21 +5,16 @@ use crate::auth::audit::calls::refused_certificate;
 use crate::auth::client_certificate::CommonName;
 use crate::auth::logins::LoginSettings;
 use crate::clients::Clients;
-use crate::connection::authority::AnyAuthority;
 use crate::connection::origins::{self, Origins};
-use crate::connection::read_yield::YieldingSocket;
 use crate::connection::request_body::RequestBody;
-use crate::connection::scheduling::{ConnectionKeyspace, ConnectionScheduler, RequestExecutor};
-use crate::connection::virtual_hosts::PortService;
-use crate::connection::write_coalescer::{DelayedPongs, WriteCoalescer};
 use crate::gateway;
 use crate::health::{self, HealthSwitch};
 use crate::keyspace::{Admission, Keyspace, MemoryHold};
-use crate::limits::admission::{Entered, Metered, PlatformRequest, Strangers, pause, turn};
+use crate::limits::admission::{AnonymousRequests, Entered, Metered, PlatformRequest, pause, turn};
 use crate::limits::exemptions;
-use crate::limits::request_memory::RequestRoom;
-use crate::limits::response_permit::ResponsePlace;
-use crate::limits::unsent::{ResponseCopies, UnsentPieces};
+use crate::limits::request_memory::RequestReservation;
+use crate::limits::response_permit::ResponsePermit;
+use crate::limits::unsent::ResponseCopies;
 use crate::observation::RequestObservation;
 use crate::observe::{ObserveLayer, Observed, Observer, method_of};
 use crate::pb::etcdserverpb::kv_server::Kv;
@@ -27,25 +22,18 @@ use crate::pb::etcdserverpb::{auth_server, cluster_server, kv_server, lease_serv
 use crate::pb::v3electionpb::election_server::ElectionServer;
 use crate::pb::v3lockpb::lock_server::LockServer;
 use crate::services::{
-    AuthService, Closing, ClusterService, ElectionService, KvService, LeaseService, LockService, MaintenanceService,
+    AuthService, ClusterService, ElectionService, KvService, LeaseService, LockService, MaintenanceService,
     WatchService,
 };
 use crate::unary::{self, Answer};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use futures::stream::FuturesUnordered;
-use futures::{Stream, StreamExt};
 use http::Request;
 use hyper::body::Incoming;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::server::conn::auto;
 use std::convert::Infallible;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
 use tonic::service::Routes;
@@ -295,7 +283,7 @@ impl ClientServer {
         let memory = admission.memory().cloned();
         let is_stranger = admission.is_limited() && login.is_err();
         if is_stranger {
-            admission = Arc::new(Strangers);
+            admission = Arc::new(AnonymousRequests);
         }
         let mut request = request.map(|body| Metered::new(body, Arc::clone(&admission)));
         if is_stranger {
@@ -345,7 +333,7 @@ impl ClientServer {
     ) -> <Self as hyper::service::Service<Request<Incoming>>>::Future {
         let observer = &self.0.observer;
         observer.observe(called(&request), refused.code(), Duration::ZERO);
-        let response = refuse(&request, refused).map(|answer| Metered::new(answer, Arc::new(Strangers)));
+        let response = refuse(&request, refused).map(|answer| Metered::new(answer, Arc::new(AnonymousRequests)));
         Box::pin(async move {
             if gateway::serves(request.uri().path()) {
                 request.into_body().pass_over().await;
@@ -406,11 +394,11 @@ impl ClientServer {
 }
 
 /// Reads a request that was refused. If the rule spares it, returns it with its bytes and its wait.
-async fn read_spared<In: prost::Message + Default + 'static>(
+async fn read_exempt<In: prost::Message + Default + 'static>(
     request: Request<RequestBody>,
     admission: &dyn Admission,
     method: &str,
-    room: &mut RequestRoom,
+    room: &mut RequestReservation,
     rule: exemptions::Rule<In>,
 ) -> Option<((tonic::Request<In>, usize), Duration)> {
     let read = unary::read(request, exemptions::BYTES_MAX, method, room);
@@ -427,14 +415,14 @@ async fn run<In, Out, F>(
     timeout: Result<Option<Duration>, Status>,
     rule: Option<exemptions::Rule<In>>,
     work: impl FnOnce(tonic::Request<In>) -> F,
-) -> (http::Response<Answer>, Code, Option<ResponsePlace>)
+) -> (http::Response<Answer>, Code, Option<ResponsePermit>)
 where
     In: prost::Message + Default + 'static,
     Out: prost::Message + 'static,
     F: Future<Output = Result<tonic::Response<Out>, Status>>,
 {
     let admission = &*services.admission;
-    let mut room = match RequestRoom::of_call(admission.memory()) {
+    let mut room = match RequestReservation::of_call(admission.memory()) {
         Ok(room) => room,
         Err(refused) => return (unary::refusal(&refused), refused.code(), None),
     };
@@ -447,7 +435,7 @@ where
                 ),
                 (Err(refused), Some(rule)) => {
                     // Boxed, because it is rare: otherwise the futures of all requests would have room for it.
-                    let spared = Box::pin(read_spared(request, admission, method, &mut room, rule)).await;
+                    let spared = Box::pin(read_exempt(request, admission, method, &mut room, rule)).await;
                     spared.ok_or(refused)?
                 }
                 (Err(refused), None) => return Err(refused),
@@ -479,7 +467,7 @@ impl hyper::service::Service<Request<Incoming>> for ClientServer {
         Box::pin(async move {
             let mut response = match answer {
                 Some(answer) => answer.await?,
-                None => http::Response::new(Metered::new(Answer::Other(Body::empty()), Arc::new(Strangers))),
+                None => http::Response::new(Metered::new(Answer::Other(Body::empty()), Arc::new(AnonymousRequests))),
             };
             origins::allow(response.headers_mut(), origin);
             Ok(response)

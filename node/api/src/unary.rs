@@ -7,7 +7,7 @@
 use crate::errors::{RequestError, deadline_passed, message_too_large};
 use crate::keyspace::Admission;
 use crate::limits::admission::PIECE_BYTES;
-use crate::limits::request_memory::{ARRIVAL_TIMEOUT, RequestRoom, SMALL_MESSAGE_BYTES, decoded_bytes};
+use crate::limits::request_memory::{ARRIVAL_TIMEOUT, RequestReservation, SMALL_MESSAGE_BYTES, decoded_bytes};
 use crate::limits::unsent::EncodedHold;
 use crate::pb::etcdserverpb::RangeResponse;
 use crate::pb::mvccpb::KeyValue;
@@ -160,7 +160,7 @@ pub(crate) async fn read<B, M>(
     request: Request<B>,
     bytes_max: usize,
     method: &str,
-    room: &mut RequestRoom,
+    room: &mut RequestReservation,
 ) -> Result<(tonic::Request<M>, usize), Status>
 where
     B: Body<Data = Bytes> + Unpin,
@@ -505,7 +505,7 @@ mod tests {
         let common_name = certificate.common_name().unwrap().clone();
         request.extensions_mut().insert(common_name.clone());
         let (message, _): (tonic::Request<RangeRequest>, _) =
-            read(request, 10, "other", &mut RequestRoom::of_stream(None))
+            read(request, 10, "other", &mut RequestReservation::of_stream(None))
                 .await
                 .unwrap();
         assert_eq!(message.extensions().get::<CommonName>(), Some(&common_name));

@@ -6,7 +6,7 @@
 use super::access::Caller;
 use crate::net::accept::Acceptor;
 use crate::net::connection_limits::SlotStream;
-use crate::net::places::{Places, Visit};
+use crate::net::permits::{ConnectionPermits, Visit};
 use axum::serve::Listener;
 use std::io;
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 /// The port, with as many connections as the process can afford.
 pub(super) struct Admins {
     acceptor: Acceptor,
-    places: Places,
+    places: ConnectionPermits,
 }
 
 impl Admins {
@@ -26,7 +26,7 @@ impl Admins {
     pub(super) fn new(acceptor: Acceptor, places: usize) -> Self {
         Self {
             acceptor,
-            places: Places::new(places),
+            places: ConnectionPermits::new(places),
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::client::scheduler::ClientScheduler;
 use crate::net::accept::Acceptor;
 use crate::net::connection::{Connection, DetachedConnection};
 use crate::net::connection_limits::{AnonymousVisit, ConnectionSlots, SlotStream, Traffic};
-use crate::net::places::Visit;
+use crate::net::permits::Visit;
 use althing_api::PortService;
 use althing_routing::limits::tenants::{Tenant, TenantConnection, Tenants};
 use std::sync::Arc;

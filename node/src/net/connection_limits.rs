@@ -4,7 +4,7 @@
 //! without one the process ends. So a share is kept back for them, and clients wait in the kernel's queue when the rest is in use.
 
 use crate::net::connection::Connection;
-use crate::net::places::{Visit, Visits};
+use crate::net::permits::{Visit, Visits};
 use crate::net::withdrawal::Withdrawal;
 use althing_api::OpenConnections;
 use rustix::process::{Resource, getrlimit};

@@ -5,7 +5,7 @@ pub(crate) mod connect;
 pub(crate) mod connection;
 pub(crate) mod connection_limits;
 mod dual_stack;
-pub(crate) mod places;
+pub(crate) mod permits;
 mod port_log;
 pub(crate) mod resolver;
 mod socket;

@@ -40,34 +40,34 @@ type WaitingRead = (GroupId, Reader, Footprint);
 /// How many requests each group has under way. If there are too many of all groups together, one with few still gets more: its keyspace is not
 /// the one that asks for so much.
 #[derive(Default)]
-struct Places(Mutex<BTreeMap<GroupId, usize>>);
+struct GroupPermits(Mutex<BTreeMap<GroupId, usize>>);
 
 /// One of them, until this is dropped: also if its client goes away.
-struct Place<'a> {
-    places: &'a Places,
+struct GroupPermit<'a> {
+    places: &'a GroupPermits,
     group: GroupId,
     /// Whether the group has few.
     reserved: bool,
 }
 
-impl Place<'_> {
+impl GroupPermit<'_> {
     /// How many events may wait for the event loop when its own comes.
     fn limit(&self) -> usize {
         if self.reserved { ALWAYS_ROOM } else { REQUESTS_MAX }
     }
 }
 
-impl Places {
+impl GroupPermits {
     fn of_groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, usize>> {
         self.0.lock()
     }
 
-    fn take(&self, group: GroupId) -> Place<'_> {
+    fn take(&self, group: GroupId) -> GroupPermit<'_> {
         let mut of_groups = self.of_groups();
         let count = of_groups.entry(group).or_default();
         *count += 1;
         let reserved = *count <= GROUP_REQUESTS_RESERVED;
-        Place {
+        GroupPermit {
             places: self,
             group,
             reserved,
@@ -75,7 +75,7 @@ impl Places {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for GroupPermit<'_> {
     fn drop(&mut self) {
         let mut of_groups = self.places.of_groups();
         if let Some(count) = of_groups.get_mut(&self.group) {
@@ -99,9 +99,9 @@ pub(crate) struct ReplicaHandle {
     /// Readers that wait, taken or not.
     readers: AtomicUsize,
     /// The same by group.
-    readers_of: Places,
+    readers_of: GroupPermits,
     /// Commands, and reads of other kinds, that wait for their answers.
-    commands_of: Places,
+    commands_of: GroupPermits,
     /// No request is taken any more.
     stopping: AtomicBool,
 }
@@ -121,8 +121,8 @@ impl ReplicaHandle {
             pending_requests,
             reads: Default::default(),
             readers: AtomicUsize::new(0),
-            readers_of: Places::default(),
-            commands_of: Places::default(),
+            readers_of: GroupPermits::default(),
+            commands_of: GroupPermits::default(),
             stopping: AtomicBool::new(false),
         }
     }
@@ -373,7 +373,7 @@ impl ReplicaHandle {
         let deadline = self.deadline();
         // Reads of clients ask for this in keyspaces of several shards.
         let place = matches!(request, GroupRequest::Resolve { .. }).then(|| self.commands_of.take(group));
-        let limit = place.as_ref().map_or(ALWAYS_ROOM, Place::limit);
+        let limit = place.as_ref().map_or(ALWAYS_ROOM, GroupPermit::limit);
         self.ask_event_loop(|id| request.event(group, id, deadline), limit)
             .await
     }

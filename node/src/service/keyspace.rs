@@ -8,7 +8,7 @@ mod streams;
 use crate::platform::RequestLayer;
 use crate::platform::member::Member;
 use crate::service::local_member::LocalMember;
-use crate::service::scratch_places::ScratchPlaces;
+use crate::service::scratch_permits::ScratchPermits;
 use crate::service::upgrade::awaits_upgrade;
 use crate::telemetry::etcd_names::{self, MemberFacts};
 use crate::telemetry::metrics::CONTENT_TYPE;
@@ -50,7 +50,7 @@ pub(crate) struct RoutedKeyspace {
     member: Arc<LocalMember>,
     layer: Arc<RequestLayer>,
     router: KeyspaceRouter<Member>,
-    scratch_places: ScratchPlaces,
+    scratch_permits: ScratchPermits,
     memory: Arc<dyn ResponseMemory>,
 }
 
@@ -59,7 +59,7 @@ impl RoutedKeyspace {
         Self {
             id,
             is_default: name == KeyspaceId::DEFAULT_NAME,
-            scratch_places: member.scratch_places.for_another(),
+            scratch_permits: member.scratch_permits.for_another(),
             router: KeyspaceRouter::new(id, &layer).with_logged_terms(&member.logged_terms),
             member,
             memory: layer.platform.response_memory(id),

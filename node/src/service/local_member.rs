@@ -12,7 +12,7 @@ use crate::replica::Replicas;
 use crate::replica::defrag::Defragmenter;
 use crate::replica::handle::ReplicaHandle;
 use crate::replica::membership::Membership;
-use crate::service::scratch_places::ScratchPlaces;
+use crate::service::scratch_permits::ScratchPermits;
 use crate::service::takeover_gate::TakeoverGate;
 use crate::setup::Setup;
 use crate::storage::groups::Groups;
@@ -53,7 +53,7 @@ pub(crate) struct LocalMember {
     /// What its clients ask for.
     pub(crate) activity: Activity,
     /// Places for temporary files.
-    pub(crate) scratch_places: ScratchPlaces,
+    pub(crate) scratch_permits: ScratchPermits,
     /// Whether clients add and remove members; otherwise an operator does.
     pub(crate) self_managed: bool,
     /// Whether it is the only member of a cluster that this process founds.
@@ -173,7 +173,7 @@ impl LocalMember {
             memory,
             recorder,
             activity: Activity::new(setup.clock, Arc::clone(&setup.requests)),
-            scratch_places: ScratchPlaces::default(),
+            scratch_permits: ScratchPermits::default(),
             self_managed: setup.config.self_managed,
             founds_alone: setup
                 .config

@@ -7,6 +7,6 @@ pub(crate) mod keyspace_names;
 pub(crate) mod local_member;
 pub(crate) mod quota;
 pub(crate) mod root_user;
-pub(crate) mod scratch_places;
+pub(crate) mod scratch_permits;
 pub(crate) mod takeover_gate;
 pub(crate) mod upgrade;

@@ -5,7 +5,7 @@
 
 use crate::net::accept::Acceptor;
 use crate::net::connection::Connection;
-use crate::net::places::Places;
+use crate::net::permits::ConnectionPermits;
 use crate::telemetry::metrics::Peer;
 use crate::transport::Transport;
 use crate::transport::demand::take_pings;
@@ -35,7 +35,7 @@ pub(crate) async fn run(
     joiner: Arc<impl Adopt>,
     connections_max: usize,
 ) {
-    let handshakes = Places::new(HANDSHAKES_MAX.min(connections_max));
+    let handshakes = ConnectionPermits::new(HANDSHAKES_MAX.min(connections_max));
     loop {
         let (mut socket, from) = acceptor.accept().await;
         let (place, mut visit) = handshakes.take().await;

@@ -36,7 +36,7 @@ const MESSAGE_COST: u64 = 64;
 const SORTED_MESSAGES_MAX: usize = 16_384;
 
 /// A parcel's share of the queue and of the member's memory.
-type ParcelRoom = (OwnedSemaphorePermit, Reservation);
+type ParcelReservation = (OwnedSemaphorePermit, Reservation);
 
 fn entry_bytes(message: &Message) -> u64 {
     if let Body::Forward { commands } = &message.body {
@@ -59,7 +59,7 @@ enum Queued {
 /// Where messages go in.
 pub(crate) struct SendQueue {
     peer: MemberId,
-    queue: mpsc::Sender<(Queued, ParcelRoom)>,
+    queue: mpsc::Sender<(Queued, ParcelReservation)>,
     room: Arc<Semaphore>,
     tenants: Arc<Tenants>,
     /// Parcels that are queued, or being written by the stream's task: nothing may overtake them.
@@ -72,7 +72,7 @@ pub(crate) struct SendQueue {
 }
 
 /// Where the stream's task takes out what waits.
-pub(crate) struct QueuedMessages(mpsc::Receiver<(Queued, ParcelRoom)>);
+pub(crate) struct QueuedMessages(mpsc::Receiver<(Queued, ParcelReservation)>);
 
 impl SendQueue {
     /// Not connected yet.

@@ -167,7 +167,7 @@ impl Destination {
         let stage = stages.add(endpoints, origin.is_resumable)?;
         let id = open_stage(&stage, &request).await?.id;
         notes.stage = Some(ResumedStage { key: request.key, id });
-        notes.witness = Default::default();
+        notes.fingerprint = Default::default();
         Ok((Self { stage, notes }, None))
     }
 

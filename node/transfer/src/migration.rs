@@ -47,7 +47,7 @@ const FORCED: &str = "the copy was swapped in by hand, so the migration is finis
 
 /// What the target is after the end of a load.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Settlement {
+enum TargetState {
     /// It serves that load.
     Switched,
     /// It served a load that a person had swapped in, and the source has let the tenant go now.
@@ -222,9 +222,9 @@ impl<'a> Migration<'a> {
             .filter(|load| load.note.is_some() || (load.order.is_some() && load.order == self.request.order));
         let was_switching = left.as_ref().is_some_and(|load| load.note.is_some());
         let settled = self.settle(source, left.map(|load| load.id)).await?;
-        if settled == Settlement::Forced {
+        if settled == TargetState::Forced {
             return Ok(report(&self.endpoints.keyspace, true, FORCED));
-        } else if settled == Settlement::Switched {
+        } else if settled == TargetState::Switched {
             info!("has finished an interrupted switch");
         } else if was_switching {
             info!("has undone an interrupted switch, with its fence or freeze, and begins anew");
@@ -242,7 +242,7 @@ impl<'a> Migration<'a> {
             (ended, _) => return ended,
         };
         failure.add_line(&match self.undo(source, id).await {
-            Some(Settlement::Switched | Settlement::Forced) => {
+            Some(TargetState::Switched | TargetState::Forced) => {
                 "the switch was complete by then: the target serves".to_owned()
             }
             Some(left) => format!(
@@ -262,7 +262,7 @@ impl<'a> Migration<'a> {
     }
 
     /// Ends this run's load after a failure; `None` if that has failed too.
-    async fn undo(&self, source: &MigrationSource, id: u32) -> Option<Settlement> {
+    async fn undo(&self, source: &MigrationSource, id: u32) -> Option<TargetState> {
         // An end that refuses fails within this time, and one that is silent does not.
         let attempt = async || tokio::time::timeout(SETTLE_TIMEOUT, self.settle(source, Some(id))).await;
         match attempt().await {
@@ -288,7 +288,7 @@ impl<'a> Migration<'a> {
     }
 
     /// Ends a load: it is swapped in if its tenant is handed over, and otherwise dropped.
-    async fn settle(&self, source: &MigrationSource, id: Option<u32>) -> Result<Settlement, TransferError> {
+    async fn settle(&self, source: &MigrationSource, id: Option<u32>) -> Result<TargetState, TransferError> {
         if let Some(id) = id {
             // From here on it is gone or prepared, whatever its mover does.
             self.target.cancel_load(id).await?;
@@ -315,20 +315,20 @@ impl<'a> Migration<'a> {
             told = from_cluster::settle_departure(&from.target()?, &self.target, self.caller, id).await?;
         }
         Ok(match self.target.migration().await?.tenant {
-            _ if matches!(told, Some(DepartureAction::HandOver(_))) => Settlement::Forced,
-            _ if matches!(told, Some(DepartureAction::Confirm(_))) && id.is_none() => Settlement::Switched,
-            Some(tenant) if Some(tenant.keyspace_id) == id => Settlement::Switched,
-            None if matches!(told, Some(DepartureAction::Thaw(_))) => Settlement::Thawed,
+            _ if matches!(told, Some(DepartureAction::HandOver(_))) => TargetState::Forced,
+            _ if matches!(told, Some(DepartureAction::Confirm(_))) && id.is_none() => TargetState::Switched,
+            Some(tenant) if Some(tenant.keyspace_id) == id => TargetState::Switched,
+            None if matches!(told, Some(DepartureAction::Thaw(_))) => TargetState::Thawed,
             Some(tenant) if tenant.phase == TenantPhase::Live && Some(tenant.keyspace_id) != self.replaced.get() => {
-                Settlement::Serving
+                TargetState::Serving
             }
-            Some(tenant) if tenant.phase == TenantPhase::Loading => Settlement::Closed,
-            Some(_) | None => Settlement::Absent,
+            Some(tenant) if tenant.phase == TenantPhase::Loading => TargetState::Closed,
+            Some(_) | None => TargetState::Absent,
         })
     }
 
     /// Says in which state both ends are, after a load was dropped.
-    async fn describe(&self, left: Settlement, source: &MigrationSource) -> String {
+    async fn describe(&self, left: TargetState, source: &MigrationSource) -> String {
         let keyspace = &self.endpoints.keyspace;
         let of_source = match source {
             MigrationSource::Etcd(from) if self.is_fenced(from).await => FOREIGN_FENCE,
@@ -336,11 +336,11 @@ impl<'a> Migration<'a> {
             MigrationSource::Cluster(_) => "it keeps no freeze at the source",
         };
         match left {
-            Settlement::Serving | Settlement::Switched | Settlement::Forced => {
+            TargetState::Serving | TargetState::Switched | TargetState::Forced => {
                 format!("{of_source}. The target serves a keyspace {keyspace}: another run may have switched")
             }
-            Settlement::Closed => format!("{of_source}. {keyspace} refuses clients until a migration fills it"),
-            Settlement::Absent | Settlement::Thawed => of_source.to_owned(),
+            TargetState::Closed => format!("{of_source}. {keyspace} refuses clients until a migration fills it"),
+            TargetState::Absent | TargetState::Thawed => of_source.to_owned(),
         }
     }
 
@@ -352,7 +352,7 @@ impl<'a> Migration<'a> {
             .map(|load| load.id);
         let waits = "waits for the source or the target; a switch that has begun needs both";
         let left = say_if_slow(self.settle(source, load), waits).await?;
-        let has_switched = matches!(left, Settlement::Switched | Settlement::Forced);
+        let has_switched = matches!(left, TargetState::Switched | TargetState::Forced);
         if let Some(order) = self.order(OrderState::Failed) {
             self.target.record(&order).await?;
         }
@@ -363,8 +363,8 @@ impl<'a> Migration<'a> {
             from_cluster::check_settled(&there, &here, self.caller)?;
         }
         let sentence = match load {
-            _ if left == Settlement::Forced => FORCED.to_owned(),
-            None if left == Settlement::Thawed => {
+            _ if left == TargetState::Forced => FORCED.to_owned(),
+            None if left == TargetState::Thawed => {
                 "the switch is undone, and the source serves again; make sure that no other cluster serves the tenant"
                     .to_owned()
             }

@@ -10,7 +10,7 @@ use althing_backup::catalog::Point;
 use althing_backup::format::Key;
 use althing_backup::owners::Folder;
 use althing_backup::storage::Storage;
-use althing_backup::work::restore::{Place, Restore as Restoration, RestoreOptions, Restored};
+use althing_backup::work::restore::{Restore as Restoration, RestoreOptions, RestorePosition, Restored};
 use althing_backup::work::{Clients, Report};
 use tracing::{info, warn};
 
@@ -154,7 +154,7 @@ impl RestoreRun<'_> {
                 successor.uid
             );
         }
-        let (destination, place) = Destination::open::<Place>(endpoints, list, self.stages, origin).await?;
+        let (destination, place) = Destination::open::<RestorePosition>(endpoints, list, self.stages, origin).await?;
         if let Some(place) = &place {
             info!(
                 "goes on with the interrupted restore of revision {} into {keyspace}",

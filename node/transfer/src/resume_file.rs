@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use althing_backup::work::witness::Witness;
+use althing_backup::work::fingerprint::SourceFingerprint;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,8 @@ struct Note<P> {
     from: String,
     place: P,
     stage: Option<ResumedStage>,
-    witness: Option<Witness>,
+    #[serde(rename = "witness")]
+    fingerprint: Option<SourceFingerprint>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -34,10 +35,10 @@ pub(crate) struct ResumedStage {
 pub(crate) struct ResumeFile {
     path: PathBuf,
     from: String,
-    /// When the last note was written, and whether it had a witness.
+    /// When the last note was written, and whether it had a fingerprint.
     written: Mutex<Option<(Instant, bool)>>,
     pub(crate) stage: Option<ResumedStage>,
-    pub(crate) witness: Mutex<Option<Witness>>,
+    pub(crate) fingerprint: Mutex<Option<SourceFingerprint>>,
 }
 
 fn replace<P: Serialize>(path: &Path, note: &Note<P>) -> std::io::Result<()> {
@@ -65,38 +66,41 @@ impl ResumeFile {
             .ok()
             .and_then(|note| serde_json::from_slice::<Note<P>>(&note).ok());
         let note = note.filter(|note| note.from == from);
-        let (place, stage, witness) =
-            note.map_or((None, None, None), |note| (Some(note.place), note.stage, note.witness));
+        let (place, stage, fingerprint) = note.map_or((None, None, None), |note| {
+            (Some(note.place), note.stage, note.fingerprint)
+        });
         let file = Self {
             path,
             from,
             written: Mutex::new(None),
             stage,
-            witness: Mutex::new(witness),
+            fingerprint: Mutex::new(fingerprint),
         };
         (file, place)
     }
 
-    /// Notes a place, if the last note is old enough or lacks the witness.
+    /// Notes a place, if the last note is old enough or lacks the fingerprint.
     pub(crate) fn write<P: Serialize>(&self, place: &P) {
         let mut written = self.written.lock();
-        let witness = self.witness();
-        if written.is_some_and(|(time, had_witness)| time.elapsed() < EVERY && had_witness == witness.is_some()) {
+        let fingerprint = self.fingerprint();
+        if written
+            .is_some_and(|(time, had_fingerprint)| time.elapsed() < EVERY && had_fingerprint == fingerprint.is_some())
+        {
             return;
         }
-        *written = Some((Instant::now(), witness.is_some()));
+        *written = Some((Instant::now(), fingerprint.is_some()));
         let note = Note {
             from: self.from.clone(),
             place,
             stage: self.stage.clone(),
-            witness,
+            fingerprint,
         };
         // Without a note the load goes on, and only an interruption would cost a new beginning.
         drop(replace(&self.path, &note));
     }
 
-    pub(crate) fn witness(&self) -> Option<Witness> {
-        self.witness.lock().clone()
+    pub(crate) fn fingerprint(&self) -> Option<SourceFingerprint> {
+        self.fingerprint.lock().clone()
     }
 
     /// Forgets a load that has ended.

@@ -8,7 +8,7 @@ use althing_admin::{
 use althing_plan::ConditionStatus;
 use althing_plan::backup::run::{self, Finalizer, JobSeen, Report, RunObserved, RunPlan, RunState, Wanted, Work};
 use althing_plan::backup::schedule::{self, RunPhase, RunSeen, Schedule, SchedulePlan, ScheduleStep};
-use althing_plan::layout::{ClusterSeen, Seen};
+use althing_plan::layout::{ClusterSeen, ObservedMap};
 
 const CLUSTER: ClusterSeen = ClusterSeen {
     bootstrapped: true,
@@ -44,14 +44,14 @@ pub(crate) fn keyspace(name: &str) -> KeyspaceStatus {
     }
 }
 
-pub(crate) fn map(keyspaces: Vec<KeyspaceStatus>) -> Seen {
-    Seen::Layout(LayoutStatus {
+pub(crate) fn map(keyspaces: Vec<KeyspaceStatus>) -> ObservedMap {
+    ObservedMap::Layout(LayoutStatus {
         keyspaces,
         ..LayoutStatus::default()
     })
 }
 
-fn observed(job: JobSeen, layout: Seen) -> RunObserved {
+fn observed(job: JobSeen, layout: ObservedMap) -> RunObserved {
     RunObserved {
         cluster: Some(CLUSTER),
         job,
@@ -88,7 +88,7 @@ fn a_backup_needs_a_running_cluster_and_no_shard_map() {
     let with = |cluster| {
         let observed = RunObserved {
             cluster,
-            ..observed(JobSeen::Absent, Seen::NoLeader)
+            ..observed(JobSeen::Absent, ObservedMap::NoLeader)
         };
         word(&planned(Work::Backup, "default", &observed))
     };
@@ -108,7 +108,7 @@ fn a_backup_needs_a_running_cluster_and_no_shard_map() {
 
 #[test]
 fn the_end_of_a_job_is_the_end_of_a_backup() {
-    let ended = |job| planned(Work::Backup, "default", &observed(job, Seen::NoLeader)).state;
+    let ended = |job| planned(Work::Backup, "default", &observed(job, ObservedMap::NoLeader)).state;
     let report = Report {
         revision: Some(7),
         ..Report::default()
@@ -142,7 +142,7 @@ fn the_end_of_a_job_is_the_end_of_a_backup() {
 fn what_waits_for_a_continuous_backup_goes_on_while_changes_are_saved() {
     let ready = |trouble: Option<&str>| {
         let trouble = trouble.map(str::to_owned);
-        let observed = observed(JobSeen::Running { trouble }, Seen::NoLeader);
+        let observed = observed(JobSeen::Running { trouble }, ObservedMap::NoLeader);
         planned(Work::Follow, "default", &observed).state.conditions()[0].status
     };
     assert_eq!(ready(None), ConditionStatus::True);
@@ -169,7 +169,7 @@ fn a_restore_closes_its_keyspace_before_its_job_starts() {
     };
     assert_eq!(word(&before(map(vec![closed]))), "StartJob");
     assert_eq!(word(&before(map(vec![]))), "NotBootstrapped (waits)");
-    assert_eq!(word(&before(Seen::NoLeader)), "NoLeader (waits)");
+    assert_eq!(word(&before(ObservedMap::NoLeader)), "NoLeader (waits)");
     let another = observed(JobSeen::Absent, map(vec![keyspace("default")]));
     assert_eq!(
         word(&planned(Work::Restore, "audit", &another)),
@@ -207,7 +207,7 @@ fn a_test_leaves_no_keyspace_behind_and_never_deletes_one_of_clients() {
 #[test]
 fn a_deleted_test_waits_for_its_job_and_its_keyspace_but_not_for_a_cluster_that_goes() {
     const NAME: &str = "restore-test-orders";
-    let step = |cluster: Option<ClusterSeen>, job: JobSeen, layout: Seen| {
+    let step = |cluster: Option<ClusterSeen>, job: JobSeen, layout: ObservedMap| {
         let observed = RunObserved {
             cluster,
             finalizer: Finalizer::Awaited,
@@ -221,7 +221,10 @@ fn a_deleted_test_waits_for_its_job_and_its_keyspace_but_not_for_a_cluster_that_
     assert_eq!(step(Some(CLUSTER), works(), there()), "StopJob");
     assert_eq!(step(Some(CLUSTER), JobSeen::Starting, there()), "StopJob");
     assert_eq!(step(Some(CLUSTER), JobSeen::Absent, there()), "DropKeyspace");
-    assert_eq!(step(Some(CLUSTER), JobSeen::Absent, Seen::NoLeader), "NoLeader (waits)");
+    assert_eq!(
+        step(Some(CLUSTER), JobSeen::Absent, ObservedMap::NoLeader),
+        "NoLeader (waits)"
+    );
     assert_eq!(step(Some(CLUSTER), JobSeen::Absent, gone), "RemoveFinalizer");
     let deleting = ClusterSeen {
         deleting: true,
@@ -229,7 +232,7 @@ fn a_deleted_test_waits_for_its_job_and_its_keyspace_but_not_for_a_cluster_that_
         ..CLUSTER
     };
     for cluster in [None, Some(deleting)] {
-        assert_eq!(step(cluster, works(), Seen::NoLeader), "RemoveFinalizer");
+        assert_eq!(step(cluster, works(), ObservedMap::NoLeader), "RemoveFinalizer");
     }
 }
 

@@ -9,7 +9,8 @@ use althing_admin::{
 use althing_crds::{ShardLayout, ShardLayoutStatus, ValidatedLayout};
 use althing_plan::layout::ownership::LayoutClaim;
 use althing_plan::layout::{
-    ClusterSeen, LayoutObserved, LayoutPlan, LayoutStep, Obstacle, Seen, assess, availability, plan, request, unheard,
+    ClusterSeen, LayoutObserved, LayoutPlan, LayoutStep, ObservedMap, Obstacle, assess, availability, plan, request,
+    unheard,
 };
 use althing_plan::{ConditionStatus, Reason, status};
 use expect_test::{Expect, expect};
@@ -114,7 +115,7 @@ fn seen(mut keyspaces: Vec<KeyspaceStatus>, operations: Vec<OperationStatus>) ->
         client_authorities: Ok(None),
         has_former_secrets: false,
         told_hours: None,
-        layout: Seen::Layout(LayoutStatus {
+        layout: ObservedMap::Layout(LayoutStatus {
             version: 9,
             members: (0..3).map(member).collect(),
             keyspaces,
@@ -292,10 +293,13 @@ fn what_hinders_is_told_before_anything_is_asked() {
     };
     assert_eq!(with(&|_| {}), "nothing");
     assert_eq!(with(&|observed| observed.cluster = None), "ClusterNotFound (stuck)");
-    assert_eq!(with(&|observed| observed.layout = Seen::NoLeader), "NoLeader (waits)");
+    assert_eq!(
+        with(&|observed| observed.layout = ObservedMap::NoLeader),
+        "NoLeader (waits)"
+    );
     assert_eq!(
         with(&|observed| {
-            observed.layout = Seen::NoLeader;
+            observed.layout = ObservedMap::NoLeader;
             observed.cluster = observed.cluster.map(|cluster| ClusterSeen {
                 bootstrapped: false,
                 ..cluster
@@ -313,7 +317,7 @@ fn what_hinders_is_told_before_anything_is_asked() {
         "Paused (waits)"
     );
     assert_eq!(
-        with(&|observed| observed.layout = Seen::Layout(LayoutStatus::default())),
+        with(&|observed| observed.layout = ObservedMap::Layout(LayoutStatus::default())),
         "NotBootstrapped (waits)",
         "before the map is written"
     );
@@ -356,7 +360,7 @@ fn a_keyspace_that_is_being_loaded_is_not_ready_and_needs_no_step() {
 fn the_layout_of_a_stopped_cluster_is_as_declared() {
     let desired = layout(json!({}));
     let mut observed = seen(vec![], vec![]);
-    observed.layout = Seen::NoLeader;
+    observed.layout = ObservedMap::NoLeader;
     observed.cluster = observed.cluster.map(|cluster| ClusterSeen {
         stopped: true,
         ..cluster
@@ -418,7 +422,7 @@ fn a_layout_that_is_deleted_takes_its_keyspace_with_it_only_if_it_shall() {
     paused.cluster.as_mut().unwrap().paused = true;
     assert_eq!(said("Delete", &paused), "Paused (waits)");
     let mut silent = with(true, there());
-    silent.layout = Seen::NoLeader;
+    silent.layout = ObservedMap::NoLeader;
     assert_eq!(said("Delete", &silent), "NoLeader (waits)");
 
     // Before that, the finalizer exists only with the policy `Delete`.
@@ -568,7 +572,7 @@ fn conditions_tell_how_far_it_is() {
 fn more_replicas_than_members_are_not_as_declared() {
     let three = |replicas: u32| {
         let mut observed = seen(vec![keyspace(1, vec![shard(4, "", "")])], vec![]);
-        if let Seen::Layout(layout) = &mut observed.layout {
+        if let ObservedMap::Layout(layout) = &mut observed.layout {
             layout.keyspaces[0].replicas = Some(replicas);
         }
         observed
@@ -728,7 +732,7 @@ fn a_layout_without_the_keyspace_shows_nothing_of_it() {
     observed.claims.push(elder());
     let table = assess(&desired, &observed, &plan(&desired, &observed), None).table;
     assert_eq!(table.map(|table| table.shards.len()), Some(0));
-    observed.layout = Seen::NoLeader;
+    observed.layout = ObservedMap::NoLeader;
     observed.claims.truncate(1);
     let unseen = assess(&desired, &observed, &plan(&desired, &observed), None);
     assert_eq!(unseen.table, None, "what was known stays");
@@ -797,7 +801,7 @@ fn conditions_decide_what_a_layout_reports() {
             (ready.reason.word(), ready.message.contains("spec.quota")),
             (reason, advises_quota)
         );
-        let Seen::Layout(map) = &observed.layout else {
+        let ObservedMap::Layout(map) = &observed.layout else {
             unreachable!()
         };
         let each = availability(

@@ -3,7 +3,7 @@
 use althing_admin::{KeyspaceState, KeyspaceStatus};
 use althing_crds::{BackupRunStatus, RaftBackup, RestorableWindow};
 use althing_plan::backup::run::{COMPLETE, FAILED};
-use althing_plan::layout::Seen;
+use althing_plan::layout::ObservedMap;
 use althing_plan::{ConditionStatus, Reason};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
@@ -21,19 +21,19 @@ pub(super) fn covers(backup: &RaftBackup, keyspace: &KeyspaceStatus) -> bool {
 
 /// The condition that names the keyspaces which none of these backups of the cluster has saved.
 pub(super) fn condition(
-    layout: &Seen,
+    layout: &ObservedMap,
     backups: &[RaftBackup],
     old: &[Condition],
     generation: Option<i64>,
     now: &Time,
 ) -> Condition {
     let (status, reason, message) = match layout {
-        Seen::NoLeader => (
+        ObservedMap::NoLeader => (
             ConditionStatus::Unknown,
             Reason::NotObserved,
             "the cluster does not list its keyspaces now".to_owned(),
         ),
-        Seen::Layout(map) => {
+        ObservedMap::Layout(map) => {
             let unsaved = map.keyspaces.iter().filter(|keyspace| {
                 let stays = keyspace.state != KeyspaceState::Dropping;
                 stays && !backups.iter().any(|backup| covers(backup, keyspace))

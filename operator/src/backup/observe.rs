@@ -8,7 +8,7 @@ use althing_admin::tenants::TenantList;
 use althing_admin::transfer::TransferReport;
 use althing_crds::{RaftCluster, RaftRestore};
 use althing_plan::backup::run::{COMPLETE, JobSeen, Report, RunObserved, Wanted, Work};
-use althing_plan::layout::Seen;
+use althing_plan::layout::ObservedMap;
 use futures::future::join_all;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{ContainerState, Pod};
@@ -81,7 +81,7 @@ pub(super) async fn observe<K: Run>(context: &Context, raw: &K, wanted: &Wanted)
     } else {
         Vec::new()
     };
-    let (mut leader, mut layout, mut tenants, mut free_bytes) = (None, Seen::NoLeader, None, None);
+    let (mut leader, mut layout, mut tenants, mut free_bytes) = (None, ObservedMap::NoLeader, None, None);
     let needs_map = raw.replacement().is_some() || (wanted.work.loads() && !works);
     if let Some(cluster) = cluster.as_ref().filter(|_| needs_map) {
         let objects = read(&context.client, cluster).await?;

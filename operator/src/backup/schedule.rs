@@ -17,7 +17,7 @@ use althing_plan::backup::run::{COMPLETE, FAILED, Work};
 use althing_plan::backup::schedule::{
     RETRY, RunPhase, RunSeen, Schedule, SchedulePlan, ScheduleStep, due, is_failing, plan_by,
 };
-use althing_plan::layout::{ClusterSeen, Seen};
+use althing_plan::layout::{ClusterSeen, ObservedMap};
 use althing_plan::status::conditions;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -136,7 +136,7 @@ async fn reconcile_schedule(
     }
     let restorable = coverage::window(made(&backups, raw).filter(|run| !is_elsewhere(*run, raw)));
     backups.retain(|backup| backup.spec.cluster_ref.name == *name && !is_of_earlier_cluster(backup, uid));
-    if let Seen::Layout(map) = &layout {
+    if let ObservedMap::Layout(map) = &layout {
         judge_tenants(context, raw, map, &tenants, &backups).await?;
     }
     let tested = tested_keyspace(raw, &layout, &backups, &tests);
@@ -248,11 +248,13 @@ fn conflict<'a>(backups: impl Iterator<Item = &'a RaftBackup>) -> Option<&'a str
     newest.conflict.as_deref()
 }
 
-fn schedule(raw: &RaftBackupSchedule, layout: &Seen) -> Schedule {
+fn schedule(raw: &RaftBackupSchedule, layout: &ObservedMap) -> Schedule {
     let seconds = |seconds: i32| Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
     let keyspaces = match layout {
-        Seen::Layout(map) if raw.spec.all_keyspaces => u32::try_from(map.keyspaces.len()).unwrap_or(u32::MAX).max(1),
-        Seen::Layout(_) | Seen::NoLeader => 1,
+        ObservedMap::Layout(map) if raw.spec.all_keyspaces => {
+            u32::try_from(map.keyspaces.len()).unwrap_or(u32::MAX).max(1)
+        }
+        ObservedMap::Layout(_) | ObservedMap::NoLeader => 1,
     };
     let test_every = |test: &althing_crds::RestoreTest| {
         let share = test.all_within_seconds.map(|all| seconds(all) / keyspaces);
@@ -267,9 +269,9 @@ fn schedule(raw: &RaftBackupSchedule, layout: &Seen) -> Schedule {
 }
 
 /// The shard map without the keyspaces of restore tests, and the tenants.
-async fn layout(context: &Context, cluster: Option<&RaftCluster>) -> Result<(Seen, TenantList), Error> {
+async fn layout(context: &Context, cluster: Option<&RaftCluster>) -> Result<(ObservedMap, TenantList), Error> {
     let Some(cluster) = cluster else {
-        return Ok((Seen::NoLeader, TenantList::default()));
+        return Ok((ObservedMap::NoLeader, TenantList::default()));
     };
     let name = cluster.name_any();
     let admin = context.admin(&format!("{}/{name}", namespace_of(cluster)));
@@ -277,28 +279,28 @@ async fn layout(context: &Context, cluster: Option<&RaftCluster>) -> Result<(See
     let leader = leader_url(&admin, cluster, &objects).await;
     let (mut seen, tenants) = read_tenants(&admin, leader.as_deref(), None).await;
     let tenants = tenants.unwrap_or_default();
-    if let Seen::Layout(map) = &mut seen {
+    if let ObservedMap::Layout(map) = &mut seen {
         for test in tenants.tenants.iter().filter(|tenant| tenant.temporary) {
             map.keyspaces.retain(|keyspace| keyspace.name != test.name);
         }
         // Before the first map.
         if map.keyspaces.is_empty() {
-            seen = Seen::NoLeader;
+            seen = ObservedMap::NoLeader;
         }
     }
     Ok((seen, tenants))
 }
 
 /// The cluster, which counts as not bootstrapped while what is to be saved is being restored.
-fn with_data(cluster: &RaftCluster, layout: &Seen, raw: &RaftBackupSchedule, is_new: bool) -> ClusterSeen {
+fn with_data(cluster: &RaftCluster, layout: &ObservedMap, raw: &RaftBackupSchedule, is_new: bool) -> ClusterSeen {
     let restores = cluster.spec.restore_from.is_some();
     let mut seen = cluster_seen(cluster);
     seen.bootstrapped &= !match layout {
-        Seen::Layout(map) => {
+        ObservedMap::Layout(map) => {
             is_loading(&map.keyspaces, &raw.spec.keyspace)
                 || (restores && is_loading(&map.keyspaces, names::DEFAULT_KEYSPACE))
         }
-        Seen::NoLeader => restores && is_new,
+        ObservedMap::NoLeader => restores && is_new,
     };
     seen
 }
@@ -306,11 +308,11 @@ fn with_data(cluster: &RaftCluster, layout: &Seen, raw: &RaftBackupSchedule, is_
 /// The keyspace of the next restore test. Saved keyspaces take turns by name, and one that has failed is tried again.
 fn tested_keyspace<'a>(
     raw: &'a RaftBackupSchedule,
-    layout: &'a Seen,
+    layout: &'a ObservedMap,
     backups: &[RaftBackup],
     tests: &[RaftRestore],
 ) -> &'a str {
-    let (true, Seen::Layout(map)) = (raw.spec.all_keyspaces, layout) else {
+    let (true, ObservedMap::Layout(map)) = (raw.spec.all_keyspaces, layout) else {
         return &raw.spec.keyspace;
     };
     let passed = made(tests, raw).filter(|test| test.has_ended() && last_trouble(*test).is_none());
@@ -495,7 +497,7 @@ fn status(
     old: &RaftBackupScheduleStatus,
     generation: Option<i64>,
     planned: &SchedulePlan,
-    layout: &Seen,
+    layout: &ObservedMap,
     backups: &[RaftBackup],
 ) -> RaftBackupScheduleStatus {
     let now = Time(Timestamp::now());
@@ -527,7 +529,7 @@ mod tests {
             })
         };
         let layout = json!({"version": 1, "members": [], "operations": [], "keyspaces": Vec::from_iter((0..keyspaces).map(keyspace))});
-        let layout = Seen::Layout(serde_json::from_value(layout).unwrap());
+        let layout = ObservedMap::Layout(serde_json::from_value(layout).unwrap());
         schedule(&raw, &layout).test_every.map(|every| every.as_secs())
     }
 

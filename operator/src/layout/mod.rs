@@ -30,7 +30,7 @@ use althing_plan::layout::loads::PendingLoads;
 use althing_plan::layout::ownership::{LayoutClaim, rivals, taken};
 use althing_plan::layout::tenant::{Binding, TenantStep};
 use althing_plan::layout::{
-    LayoutAssessment, LayoutObserved, LayoutPlan, Obstacle, Seen, access, assess, decide, keyspaces, plan,
+    LayoutAssessment, LayoutObserved, LayoutPlan, ObservedMap, Obstacle, access, assess, decide, keyspaces, plan,
 };
 use althing_plan::{ConditionKind, ConditionStatus, Reason};
 use k8s_openapi::jiff::Timestamp;
@@ -322,7 +322,7 @@ impl<'a> LayoutTurn<'a> {
     }
 
     fn keyspace(&self) -> Option<&KeyspaceStatus> {
-        let Seen::Layout(map) = &self.observed.layout else {
+        let ObservedMap::Layout(map) = &self.observed.layout else {
             return None;
         };
         map.keyspaces
@@ -382,7 +382,7 @@ impl<'a> LayoutTurn<'a> {
     }
 
     fn holders(&self) -> Option<MemberSet> {
-        let Seen::Layout(map) = &self.observed.layout else {
+        let ObservedMap::Layout(map) = &self.observed.layout else {
             return None;
         };
         let own = keyspaces(map)
@@ -398,7 +398,7 @@ impl<'a> LayoutTurn<'a> {
             .cluster
             .is_some_and(|cluster| !cluster.paused && !cluster.deleting);
         let owns = taken(&self.layout.name, &self.observed.claims).is_none();
-        runs && owns && !self.layout.deleting && matches!(self.observed.layout, Seen::Layout(_))
+        runs && owns && !self.layout.deleting && matches!(self.observed.layout, ObservedMap::Layout(_))
     }
 
     /// Whether the layout was edited while it waited for its turn. Call this before a step.
@@ -530,7 +530,8 @@ impl<'a> LayoutTurn<'a> {
     /// Reads the orders that may bring keys, unless the keyspace has its own.
     async fn pending_loads(&self) -> Result<PendingLoads, Error> {
         let awaits_keys = self.is_in_charge() && self.keyspace().is_none_or(|keyspace| keyspace.loading);
-        let (Some(cluster), Seen::Layout(map), true) = (&self.snapshot.cluster, &self.observed.layout, awaits_keys)
+        let (Some(cluster), ObservedMap::Layout(map), true) =
+            (&self.snapshot.cluster, &self.observed.layout, awaits_keys)
         else {
             return Ok(PendingLoads::default());
         };
@@ -603,7 +604,7 @@ fn next_turn(assessment: &LayoutAssessment, observed: &LayoutObserved) -> NextTu
         let mut conditions = assessment.conditions.iter();
         conditions.any(|condition| (condition.kind, condition.status) == (kind, ConditionStatus::True))
     };
-    let awaits_leader = observed.layout == Seen::NoLeader && !holds(ConditionKind::Ready);
+    let awaits_leader = observed.layout == ObservedMap::NoLeader && !holds(ConditionKind::Ready);
     if !holds(ConditionKind::Degraded) && (awaits_leader || holds(ConditionKind::Progressing)) {
         NextTurn::Soon
     } else {

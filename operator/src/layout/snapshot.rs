@@ -10,7 +10,7 @@ use althing_admin::tenant_status::TenantStatus;
 use althing_admin::tenants::TenantList;
 use althing_admin::{LayoutMember, LayoutStatus, MemberState};
 use althing_crds::{RaftCluster, ValidatedCluster, names};
-use althing_plan::layout::{ClusterSeen, Seen};
+use althing_plan::layout::{ClusterSeen, ObservedMap};
 use althing_plan::model::Ordinal;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, Resource};
@@ -42,7 +42,7 @@ pub(crate) struct ClusterSnapshot {
     pub(crate) unread: bool,
     /// Whether members or retained volumes may hold keyspaces. The status of a recreated cluster does not say so yet.
     pub(crate) may_have_data: bool,
-    map: Seen,
+    map: ObservedMap,
     /// Empty without the map.
     pub(crate) tenants: TenantList,
     /// As the leader lists them.
@@ -89,7 +89,7 @@ impl ClusterSnapshot {
 
     /// Whether the leader has answered.
     pub(crate) fn has_map(&self) -> bool {
-        matches!(self.map, Seen::Layout(_))
+        matches!(self.map, ObservedMap::Layout(_))
     }
 
     async fn take(context: &Context, namespace: &str, name: &str) -> Result<Self, Error> {
@@ -129,10 +129,10 @@ impl ClusterSnapshot {
         };
         let (map, (tenants, conditions)) = match tenants.zip(conditions) {
             Some(listed) => (map, listed),
-            None => (Seen::NoLeader, Default::default()),
+            None => (ObservedMap::NoLeader, Default::default()),
         };
         let (mut keyspaces, mut members, mut ports) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
-        if let Seen::Layout(map) = &map {
+        if let ObservedMap::Layout(map) = &map {
             keyspaces.extend(map.keyspaces.iter().map(|keyspace| keyspace.name.clone()).zip(0..));
             members.extend(map.members.iter().map(|member| member.id.clone()).zip(0..));
             ports.extend(map.keyspaces.iter().filter_map(|keyspace| keyspace.port));
@@ -165,8 +165,8 @@ impl ClusterSnapshot {
     }
 
     /// The part of the shard map that a keyspace's layout depends on.
-    pub(crate) fn map_for(&self, keyspace: &str) -> Seen {
-        let Seen::Layout(map) = &self.map else {
+    pub(crate) fn map_for(&self, keyspace: &str) -> ObservedMap {
+        let ObservedMap::Layout(map) = &self.map else {
             return self.map.clone();
         };
         let find = |name: &str| self.keyspaces.get(name).map(|at| &map.keyspaces[*at]);
@@ -178,7 +178,7 @@ impl ClusterSnapshot {
         let active = map.members.iter().enumerate().filter(is_active).take(REPLICAS_MAX);
         let holders = ids.filter_map(|id| self.members.get(id).copied());
         let members: BTreeSet<usize> = holders.chain(active.map(|(at, _)| at)).collect();
-        Seen::Layout(LayoutStatus {
+        ObservedMap::Layout(LayoutStatus {
             version: map.version,
             members: members.into_iter().map(|at| map.members[at].clone()).collect(),
             keyspaces: own.into_iter().chain(default).cloned().collect(),
@@ -213,7 +213,7 @@ pub(crate) async fn read_tenants(
     admin: &AdminConnector,
     leader: Option<&str>,
     orders_of: Option<&str>,
-) -> (Seen, Option<TenantList>) {
+) -> (ObservedMap, Option<TenantList>) {
     let read = async {
         let leader = admin.at(leader?);
         Some((
@@ -221,8 +221,8 @@ pub(crate) async fn read_tenants(
             logged(leader.tenants_with_orders_of(orders_of).await)?,
         ))
     };
-    read.await.map_or((Seen::NoLeader, None), |(map, tenants)| {
-        (Seen::Layout(map), Some(tenants))
+    read.await.map_or((ObservedMap::NoLeader, None), |(map, tenants)| {
+        (ObservedMap::Layout(map), Some(tenants))
     })
 }
 

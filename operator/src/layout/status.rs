@@ -2,7 +2,7 @@
 
 use althing_crds::ShardLayout;
 use althing_plan::cluster::grace::ConditionHistory;
-use althing_plan::layout::{LayoutAssessment, LayoutPlan, Obstacle, Seen, assess, changes};
+use althing_plan::layout::{LayoutAssessment, LayoutPlan, ObservedMap, Obstacle, assess, changes};
 use althing_plan::{ConditionKind, ConditionState, ConditionStatus, Reason, status};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -41,7 +41,7 @@ pub(super) async fn write(
     if let Some(turn) = turn {
         let binding = turn.binding();
         binding.describe(&mut new);
-        if matches!(turn.observed.layout, Seen::Layout(_)) {
+        if matches!(turn.observed.layout, ObservedMap::Layout(_)) {
             let told = old.backup.as_ref().filter(|_| old.tenant_uid == new.tenant_uid);
             new.backup = binding
                 .tenant()
@@ -78,7 +78,7 @@ impl LayoutTurn<'_> {
             .listeners
             .doubt
             .as_ref()
-            .filter(|_| lacks_leader && observed.layout == Seen::NoLeader)
+            .filter(|_| lacks_leader && observed.layout == ObservedMap::NoLeader)
         {
             return unobserved(message);
         }
@@ -143,7 +143,7 @@ impl LayoutTurn<'_> {
                     "{member} does not listen on {field} {port}; if that lasts, a sidecar may have the port: see the member's log"
                 ),
             )
-        } else if !has_endpoint && matches!(self.observed.layout, Seen::Layout(_)) {
+        } else if !has_endpoint && matches!(self.observed.layout, ObservedMap::Layout(_)) {
             (
                 Reason::NoMemberReady,
                 format!(

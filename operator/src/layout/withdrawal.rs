@@ -5,7 +5,7 @@ use std::time::Instant;
 use althing_crds::{DeletionPolicy, ShardLayout, names};
 use althing_plan::Reason;
 use althing_plan::layout::ownership::taken;
-use althing_plan::layout::{Obstacle, Seen, access};
+use althing_plan::layout::{ObservedMap, Obstacle, access};
 use kube::ResourceExt;
 use serde_json::json;
 
@@ -91,7 +91,7 @@ impl LayoutTurn<'_> {
     /// Whether the layout is known to have no tenant that stays.
     pub(super) fn has_nothing_to_withdraw(&self) -> bool {
         self.observed.cluster.is_none_or(|cluster| cluster.deleting)
-            || (matches!(self.observed.layout, Seen::Layout(_)) && !self.is_established())
+            || (matches!(self.observed.layout, ObservedMap::Layout(_)) && !self.is_established())
     }
 
     /// Notes that the declared access is in force, and has the layout wait for the next edit of it.

@@ -4,7 +4,7 @@
 use crate::errors::status_of;
 use crate::keyspace::Admission;
 use crate::limits::exemptions;
-use crate::limits::response_permit::ResponsePlace;
+use crate::limits::response_permit::ResponsePermit;
 use crate::limits::unsent::{EncodedHold, ResponseCopies, UNCOUNTED_BYTES, UnsentPieces, guarded};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
@@ -42,9 +42,9 @@ pub(crate) struct PlatformRequest(pub(crate) Arc<dyn Admission>);
 
 /// For requests of clients that have not logged in, although they must: they take nothing of what the keyspace may take. They
 /// are refused anyway.
-pub(crate) struct Strangers;
+pub(crate) struct AnonymousRequests;
 
-impl Admission for Strangers {}
+impl Admission for AnonymousRequests {}
 
 /// Refuses a stream or a connection. etcd's clients take any other code for final, and give up their watches and leases.
 pub(crate) fn beyond_share(what: &str) -> Status {
@@ -97,7 +97,7 @@ pub struct Metered<B> {
     pub(crate) unsent: Option<Arc<UnsentPieces>>,
     _copies: Option<ResponseCopies>,
     pub(crate) encoded: Option<EncodedHold>,
-    pub(crate) place: Option<ResponsePlace>,
+    pub(crate) place: Option<ResponsePermit>,
     /// Whether frames are lines of JSON, which some clients expect in one chunk each. Only a rate limit divides them.
     has_lines: bool,
 }
@@ -142,7 +142,7 @@ impl<B> Metered<B> {
         }
     }
 
-    pub(crate) fn with_place(self, place: Option<ResponsePlace>) -> Self {
+    pub(crate) fn with_place(self, place: Option<ResponsePermit>) -> Self {
         Self { place, ..self }
     }
 

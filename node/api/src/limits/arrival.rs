@@ -1,6 +1,6 @@
-//! Gives tonic only whole, unpacked messages that have their [`RequestRoom`]. `unary.rs` reads those of its own calls.
+//! Gives tonic only whole, unpacked messages that have their [`RequestReservation`]. `unary.rs` reads those of its own calls.
 
-use crate::limits::request_memory::{ARRIVAL_TIMEOUT, RequestRoom, SMALL_MESSAGE_BYTES, decoded_bytes};
+use crate::limits::request_memory::{ARRIVAL_TIMEOUT, RequestReservation, SMALL_MESSAGE_BYTES, decoded_bytes};
 use crate::unary::{PREFIX_BYTES, in_time};
 use axum::body::{Body, BodyDataStream};
 use bytes::{Buf, Bytes};
@@ -23,7 +23,7 @@ pub(crate) struct Arrivals {
     is_gzip: bool,
     bytes_max: usize,
     /// The call keeps it after the body has ended.
-    room: Arc<Mutex<RequestRoom>>,
+    room: Arc<Mutex<RequestReservation>>,
 }
 
 impl Arrivals {
@@ -32,7 +32,7 @@ impl Arrivals {
         method: &'static str,
         is_gzip: bool,
         bytes_max: usize,
-        room: Arc<Mutex<RequestRoom>>,
+        room: Arc<Mutex<RequestReservation>>,
     ) -> Self {
         Self {
             body: body.into_data_stream().fuse(),
@@ -126,7 +126,7 @@ mod tests {
         let body = messages.concat();
         for piece in 1..=body.len() {
             let pieces = Vec::from_iter(body.chunks(piece).map(|data| Ok::<_, Status>(data.to_vec())));
-            let room = Arc::new(Mutex::new(RequestRoom::of_stream(None)));
+            let room = Arc::new(Mutex::new(RequestReservation::of_stream(None)));
             let arrivals = Arrivals::new(Body::from_stream(stream::iter(pieces)), "other", false, 0, room);
             assert_eq!(arrivals.messages().try_collect::<Vec<_>>().await.unwrap(), messages);
         }

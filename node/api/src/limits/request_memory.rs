@@ -3,7 +3,7 @@
 use crate::errors::status_of;
 use crate::keyspace::{KeyspaceError, MemoryHold, ResponseMemory};
 use crate::limits::admission::beyond_share;
-use crate::limits::response_permit::ResponsePlace;
+use crate::limits::response_permit::ResponsePermit;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +27,7 @@ const COMPARE_FIELD: u32 = 1;
 const NESTED_FIELD: u32 = 4;
 
 /// It only grows, because decoders keep a buffer as large as their largest message.
-pub(crate) struct RequestRoom {
+pub(crate) struct RequestReservation {
     memory: Option<Arc<dyn ResponseMemory>>,
     /// `None` for a stream.
     call: Option<MemoryHold>,
@@ -35,7 +35,7 @@ pub(crate) struct RequestRoom {
     bytes: usize,
 }
 
-impl RequestRoom {
+impl RequestReservation {
     /// For a stream, which counts among the watches itself.
     pub(crate) fn of_stream(memory: Option<&Arc<dyn ResponseMemory>>) -> Self {
         Self {
@@ -55,8 +55,8 @@ impl RequestRoom {
     }
 
     /// Gives back the room of the message, and keeps that of the call for its response.
-    pub(crate) fn into_place(self) -> Option<ResponsePlace> {
-        self.call.map(ResponsePlace::new)
+    pub(crate) fn into_place(self) -> Option<ResponsePermit> {
+        self.call.map(ResponsePermit::new)
     }
 
     /// Makes it enough for a message that takes so many bytes.

@@ -13,7 +13,7 @@ use std::task::{Context, Poll};
 /// Unsent frames of a response. The place of a stream has room for as many small ones.
 const FRAMES_MAX: usize = 3;
 
-struct PlaceState {
+struct PermitState {
     _hold: MemoryHold,
     frames: AtomicUsize,
     /// The task that waits to send the next frame.
@@ -22,9 +22,9 @@ struct PlaceState {
 
 /// An extension of a response. Its hold ends when the response and all of its frames are gone.
 #[derive(Clone)]
-pub(crate) struct ResponsePlace(Arc<PlaceState>);
+pub(crate) struct ResponsePermit(Arc<PermitState>);
 
-struct UnsentFrame(Arc<PlaceState>);
+struct UnsentFrame(Arc<PermitState>);
 
 impl Drop for UnsentFrame {
     fn drop(&mut self) {
@@ -34,9 +34,9 @@ impl Drop for UnsentFrame {
     }
 }
 
-impl ResponsePlace {
+impl ResponsePermit {
     pub(crate) fn new(hold: MemoryHold) -> Self {
-        Self(Arc::new(PlaceState {
+        Self(Arc::new(PermitState {
             _hold: hold,
             frames: AtomicUsize::new(0),
             sender: AtomicWaker::new(),
@@ -78,7 +78,7 @@ mod tests {
     #[tokio::test]
     async fn a_response_waits_for_its_unsent_frames_and_they_keep_its_place() {
         let hold = Arc::new(());
-        let place = ResponsePlace::new(Box::new(Arc::clone(&hold)));
+        let place = ResponsePermit::new(Box::new(Arc::clone(&hold)));
         let mut frames = Vec::from_iter((0..FRAMES_MAX).map(|_| place.attach(Bytes::from_static(b"event"))));
         let mut room = tokio::spawn(poll_fn(move |context| place.poll_room(context)));
         tokio::task::yield_now().await;

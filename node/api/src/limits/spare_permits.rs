@@ -1,6 +1,6 @@
 //! Places for the responses that no keyspace counts: refusals, and responses to probes. Each holds up to 3 KiB until it is written.
 
-use crate::limits::response_permit::ResponsePlace;
+use crate::limits::response_permit::ResponsePermit;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +10,7 @@ use tokio::task::AbortHandle;
 /// What the memory of a connection has room for.
 const OWN_PLACES_MAX: usize = 16;
 /// Further ones, of all connections together.
-static SHARED_PLACES: SharedPlaces = SharedPlaces::new(8_192);
+static SHARED_PLACES: SharedPermits = SharedPermits::new(8_192);
 
 /// Closes a connection whose client does not read.
 #[derive(Default)]
@@ -34,7 +34,7 @@ impl ConnectionCloser {
     }
 }
 
-struct SharedPlaces {
+struct SharedPermits {
     capacity: usize,
     loans: Mutex<PlaceLoans>,
 }
@@ -45,9 +45,9 @@ struct PlaceLoans {
     by_connection: BTreeMap<usize, (usize, Arc<ConnectionCloser>)>,
 }
 
-struct BorrowedPlace(&'static SharedPlaces, Arc<ConnectionCloser>);
+struct BorrowedPermit(&'static SharedPermits, Arc<ConnectionCloser>);
 
-impl Drop for BorrowedPlace {
+impl Drop for BorrowedPermit {
     fn drop(&mut self) {
         let (mut loans, key) = (self.0.loans(), Arc::as_ptr(&self.1).addr());
         let Some((count, _)) = loans.by_connection.get_mut(&key) else {
@@ -61,7 +61,7 @@ impl Drop for BorrowedPlace {
     }
 }
 
-impl SharedPlaces {
+impl SharedPermits {
     const fn new(capacity: usize) -> Self {
         let loans = Mutex::new(PlaceLoans {
             total: 0,
@@ -75,7 +75,7 @@ impl SharedPlaces {
     }
 
     /// If none is left, the connection that has most is closed. `None`: this one is closed.
-    fn borrow(&'static self, connection: &Arc<ConnectionCloser>) -> Option<BorrowedPlace> {
+    fn borrow(&'static self, connection: &Arc<ConnectionCloser>) -> Option<BorrowedPermit> {
         let mut loans = self.loans();
         if loans.total >= self.capacity {
             let (&largest, _) = loans.by_connection.iter().max_by_key(|(_, (count, _))| count)?;
@@ -89,23 +89,23 @@ impl SharedPlaces {
         let loan = loans.by_connection.entry(Arc::as_ptr(connection).addr());
         loan.or_insert_with(|| (0, Arc::clone(connection))).0 += 1;
         loans.total += 1;
-        Some(BorrowedPlace(self, Arc::clone(connection)))
+        Some(BorrowedPermit(self, Arc::clone(connection)))
     }
 }
 
 /// Those of one connection.
 #[derive(Default)]
-pub(crate) struct SparePlaces(Arc<()>);
+pub(crate) struct SparePermits(Arc<()>);
 
-impl SparePlaces {
+impl SparePermits {
     /// `None`: the connection is closed.
-    pub(crate) fn take(&self, connection: &Arc<ConnectionCloser>) -> Option<ResponsePlace> {
+    pub(crate) fn take(&self, connection: &Arc<ConnectionCloser>) -> Option<ResponsePermit> {
         let borrowed = if Arc::strong_count(&self.0) > OWN_PLACES_MAX {
             Some(SHARED_PLACES.borrow(connection)?)
         } else {
             None
         };
-        Some(ResponsePlace::new(Box::new((Arc::clone(&self.0), borrowed))))
+        Some(ResponsePermit::new(Box::new((Arc::clone(&self.0), borrowed))))
     }
 }
 
@@ -115,7 +115,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_connection_with_most_places_is_closed_and_not_the_one_that_asks() {
-        static PLACES: SharedPlaces = SharedPlaces::new(8);
+        static PLACES: SharedPermits = SharedPermits::new(8);
         let [flood, neighbour] = [(); 2].map(|()| {
             let closer = Arc::new(ConnectionCloser::default());
             let task = tokio::spawn(std::future::pending::<()>());

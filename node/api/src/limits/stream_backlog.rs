@@ -5,7 +5,7 @@
 
 use crate::connection::serve::STREAM_WINDOW;
 use crate::keyspace::ResponseMemory;
-use crate::limits::request_memory::RequestRoom;
+use crate::limits::request_memory::RequestReservation;
 use crate::limits::unsent::guarded;
 use axum::body::Body;
 use bytes::Bytes;
@@ -25,7 +25,7 @@ const BACKLOG_BYTES_MAX: usize = STREAM_WINDOW as usize;
 
 #[derive(Default)]
 struct BacklogState {
-    unread: Option<(Vec<u8>, RequestRoom)>,
+    unread: Option<(Vec<u8>, RequestReservation)>,
     end: Option<Result<(), Status>>,
     reader: Option<Waker>,
 }
@@ -46,7 +46,7 @@ impl StreamBacklog {
         let (mut unread, mut room) = state
             .unread
             .take()
-            .unwrap_or_else(|| (Vec::new(), RequestRoom::of_stream(Some(memory))));
+            .unwrap_or_else(|| (Vec::new(), RequestReservation::of_stream(Some(memory))));
         unread.extend_from_slice(data);
         let window = if unread.len() >= BACKLOG_BYTES_MAX {
             STREAM_WINDOW as usize

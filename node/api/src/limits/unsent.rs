@@ -6,8 +6,8 @@
 use crate::connection::scheduling::ConnectionScheduler;
 use crate::errors::status_of;
 use crate::keyspace::{MemoryHold, ResponseMemory};
-use crate::limits::response_permit::ResponsePlace;
-use crate::limits::spare_permits::{ConnectionCloser, SparePlaces};
+use crate::limits::response_permit::ResponsePermit;
+use crate::limits::spare_permits::{ConnectionCloser, SparePermits};
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use parking_lot::{Mutex, MutexGuard};
@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tonic::{Request, Status};
 
-/// A frame up to this size is not counted: its [`ResponsePlace`] has room for it.
+/// A frame up to this size is not counted: its [`ResponsePermit`] has room for it.
 pub(crate) const UNCOUNTED_BYTES: usize = 4 << 10;
 /// Time between two looks at a connection with unsent pieces.
 const LOOK: Duration = Duration::from_millis(500);
@@ -57,7 +57,7 @@ pub(crate) struct UnsentPieces {
     /// Bytes of all its streams.
     pub(crate) written: Arc<AtomicU64>,
     pub(crate) connection: Arc<ConnectionCloser>,
-    spare_places: SparePlaces,
+    spare_places: SparePermits,
 }
 
 #[derive(Default)]
@@ -101,12 +101,12 @@ impl UnsentPieces {
             numbers: Mutex::default(),
             written: Arc::default(),
             connection: Arc::default(),
-            spare_places: SparePlaces::default(),
+            spare_places: SparePermits::default(),
         }
     }
 
     /// For a response that has no place. `None`: the connection is closed.
-    pub(crate) fn spare_place(&self) -> Option<ResponsePlace> {
+    pub(crate) fn spare_place(&self) -> Option<ResponsePermit> {
         self.spare_places.take(&self.connection)
     }
 
@@ -148,15 +148,15 @@ impl UnsentPieces {
 /// An extension of requests whose response is copied several times. The response's body keeps it. It only grows, because tonic
 /// keeps buffers as large as the largest message.
 #[derive(Clone, Default)]
-pub(crate) struct ResponseCopies(Option<Arc<CopiesRoom>>);
+pub(crate) struct ResponseCopies(Option<Arc<CopiesReservation>>);
 
-struct CopiesRoom {
+struct CopiesReservation {
     memory: Arc<dyn ResponseMemory>,
     /// With their bytes.
     holds: Mutex<(Vec<MemoryHold>, usize)>,
 }
 
-impl CopiesRoom {
+impl CopiesReservation {
     fn holds(&self) -> MutexGuard<'_, (Vec<MemoryHold>, usize)> {
         self.holds.lock()
     }
@@ -168,7 +168,7 @@ fn copied_bytes(keys: usize, bytes: usize) -> usize {
 
 impl ResponseCopies {
     pub(crate) fn new(memory: &Arc<dyn ResponseMemory>) -> Self {
-        Self(Some(Arc::new(CopiesRoom {
+        Self(Some(Arc::new(CopiesReservation {
             memory: Arc::clone(memory),
             holds: Mutex::default(),
         })))

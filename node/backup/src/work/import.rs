@@ -4,8 +4,8 @@
 //! compaction that overtakes the reader does no harm, and an interrupted import goes on with the next page.
 
 use super::compare::Compared;
+use super::fingerprint::SourceFingerprint;
 use super::survivors::Survivors;
-use super::witness::Witness;
 use super::{BEHIND_MAX, Clients, Leases, Progress, Report, load, load_users, newer};
 use crate::source::snapshot::Snapshot;
 use crate::source::{ChangeStream, Changes, ENDED_TTL};
@@ -49,12 +49,12 @@ fn with_backlog(mut all: Changes, stream: &mut dyn ChangeStream) -> Result<Chang
 }
 
 /// Is told where an import could go on.
-pub type Note<'a> = &'a (dyn Fn(&Place) + Send + Sync);
+pub type Note<'a> = &'a (dyn Fn(&ImportPosition) + Send + Sync);
 
 /// How far an import is: enough to go on with it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Place {
+pub struct ImportPosition {
     /// Id of the cluster that is read.
     pub cluster: String,
     /// All changes up to this revision are loaded, but for keys that were not read yet.
@@ -84,14 +84,14 @@ pub struct Import<'a> {
     target: &'a dyn Target,
     report: Report<'a>,
     note: Note<'a>,
-    place: Place,
+    place: ImportPosition,
     changes: Box<dyn ChangeStream>,
     /// Leases that are loaded.
     leases: Leases,
     progress: Progress,
     /// The revision of the next compaction, and the bytes that were loaded up to it.
     compaction: Option<(i64, u64)>,
-    witness: Option<&'a Mutex<Option<Witness>>>,
+    fingerprint: Option<&'a Mutex<Option<SourceFingerprint>>>,
 }
 
 impl<'a> Import<'a> {
@@ -102,12 +102,12 @@ impl<'a> Import<'a> {
     pub async fn begin(
         source: &'a dyn Source,
         target: &'a dyn Target,
-        place: Option<Place>,
+        place: Option<ImportPosition>,
         report: Report<'a>,
         note: Note<'a>,
     ) -> Result<Self, BackupError> {
         let head = source.head().await?;
-        let place = place.unwrap_or_else(|| Place {
+        let place = place.unwrap_or_else(|| ImportPosition {
             cluster: head.cluster.clone(),
             // With the change at this revision: if that is a deletion, no key shows it, and a watch may go on from there.
             through: head.revision.0.saturating_sub(1),
@@ -133,16 +133,16 @@ impl<'a> Import<'a> {
             leases: Leases::default(),
             progress: Progress::default(),
             compaction: None,
-            witness: None,
+            fingerprint: None,
         };
         // Before the first key: without a note, nothing could go on with it.
         import.tell();
         Ok(import)
     }
 
-    /// Keeps this witness up to date, to be noted with each [`Place`].
-    pub fn keep_witness(&mut self, witness: &'a Mutex<Option<Witness>>) {
-        self.witness = Some(witness);
+    /// Keeps this fingerprint up to date, to be noted with each [`ImportPosition`].
+    pub fn keep_fingerprint(&mut self, fingerprint: &'a Mutex<Option<SourceFingerprint>>) {
+        self.fingerprint = Some(fingerprint);
     }
 
     /// Loads all keys.
@@ -373,16 +373,16 @@ impl<'a> Import<'a> {
     /// has loaded it.
     async fn load(&mut self, mut batch: LoadBatch) -> Result<(), BackupError> {
         batch.leases.iter_mut().for_each(|row| row.ttl = ENDED_TTL);
-        if let Some((witness, newest)) = self
-            .witness
+        if let Some((fingerprint, newest)) = self
+            .fingerprint
             .zip(batch.changes.iter().max_by_key(|change| change.revision()))
         {
-            let mut witness = witness.lock();
-            if witness
+            let mut fingerprint = fingerprint.lock();
+            if fingerprint
                 .as_ref()
-                .is_none_or(|witness| witness.revision < newest.revision().0)
+                .is_none_or(|fingerprint| fingerprint.revision < newest.revision().0)
             {
-                *witness = Some(Witness::of(newest));
+                *fingerprint = Some(SourceFingerprint::of(newest));
             }
         }
         load(self.target, batch, &mut self.progress).await

@@ -3,12 +3,12 @@
 
 pub mod backup;
 pub mod compare;
+pub mod fingerprint;
 pub mod import;
 pub mod restore;
 mod survivors;
 #[cfg(test)]
 mod tests;
-pub mod witness;
 
 use crate::source::{ChangeStream, Changes, ENDED_TTL};
 use crate::{BATCH_BYTES, BackupError, Change, LeaseId, LeaseRow, LoadBatch, Revision, Row, Target, Users};

@@ -31,13 +31,13 @@ pub struct Restore<'a> {
     /// Is told how far it is.
     pub report: Report<'a>,
     /// Is told where it could go on after an interruption.
-    pub note: &'a (dyn Fn(&Place) + Send + Sync),
+    pub note: &'a (dyn Fn(&RestorePosition) + Send + Sync),
 }
 
 /// Where a restore was interrupted. A later one must restore the same revision: keys that were deleted in between would stay.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Place {
+pub struct RestorePosition {
     /// The folder of the full backup that it began with.
     pub full: String,
     /// The revision that is restored.
@@ -92,7 +92,7 @@ impl Restore<'_> {
     async fn choose(
         &self,
         point: Point,
-        place: Option<&Place>,
+        place: Option<&RestorePosition>,
         options: RestoreOptions<'_>,
     ) -> Result<ChosenBackups, BackupError> {
         let point = place.map_or(point, |place| Point::Revision(Revision(place.through)));
@@ -143,7 +143,7 @@ impl Restore<'_> {
     async fn choose_whole(
         &self,
         point: Point,
-        place: Option<&Place>,
+        place: Option<&RestorePosition>,
         options: RestoreOptions<'_>,
     ) -> Result<ChosenBackups, BackupError> {
         let mut chosen = self.choose(point, place, options).await?;
@@ -281,7 +281,7 @@ impl Restore<'_> {
     pub async fn run(
         &self,
         point: Point,
-        place: Option<Place>,
+        place: Option<RestorePosition>,
         target: &dyn Target,
         options: RestoreOptions<'_>,
     ) -> Result<(Restored, String), BackupError> {
@@ -335,7 +335,7 @@ impl Restore<'_> {
         let last = place.map(|place| place.last).unwrap_or_default();
         let done = objects.iter().position(|(part, object)| path(part, object) == last);
         let note = |last: String| {
-            (self.note)(&Place {
+            (self.note)(&RestorePosition {
                 full: plan.full.folder(),
                 through: plan.through.0,
                 last,

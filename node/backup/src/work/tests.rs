@@ -70,7 +70,7 @@ impl Restore<'_> {
     async fn plainly(
         &self,
         point: Point,
-        place: Option<restore::Place>,
+        place: Option<restore::RestorePosition>,
         target: &dyn Target,
     ) -> Result<restore::Restored, BackupError> {
         Ok(self.run(point, place, target, Default::default()).await?.0)
@@ -373,7 +373,7 @@ async fn an_import_has_every_change_from_the_revision_at_which_its_history_begin
 async fn an_interrupted_import_goes_on_and_misses_no_deletion() {
     let (etcd, target) = (Etcd::new(20), Loaded::default());
     let noted = Mutex::new(None);
-    let note = |place: &import::Place| *noted.lock() = Some(place.clone());
+    let note = |place: &import::ImportPosition| *noted.lock() = Some(place.clone());
     *target.patience.lock() = Some(5);
     let mut import = Import::begin(&etcd, &target, None, &quietly, &note).await.unwrap();
     assert!(import.keys().await.is_err());
@@ -492,7 +492,7 @@ async fn an_interrupted_restore_goes_on_although_all_keys_were_saved_again() {
     save_changes(&backups).await.unwrap();
 
     let (target, noted) = (Loaded::default(), Mutex::new(None));
-    let note = |place: &restore::Place| *noted.lock() = Some(place.clone());
+    let note = |place: &restore::RestorePosition| *noted.lock() = Some(place.clone());
     let restore = Restore {
         storage: &storage,
         keyspace: "orders",

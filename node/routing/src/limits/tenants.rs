@@ -4,9 +4,9 @@
 //! `althing_shard::tenancy` decides. Here is what it decides about: the limits of the present shard map, and what each
 //! keyspace has taken since this member started.
 
+mod exemptions;
 mod holds;
 pub mod memory;
-mod spared;
 mod usage;
 
 pub use holds::{ClientPool, TenantHold};

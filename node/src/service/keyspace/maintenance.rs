@@ -6,7 +6,7 @@ use crate::config::peer_url;
 use crate::platform::member::{broken, elsewhere};
 use crate::replica::defrag::DefragError;
 use crate::service::local_member::listed_id;
-use crate::service::scratch_places::ScratchPlace;
+use crate::service::scratch_permits::ScratchPermit;
 use crate::storage::volume_status::VolumeStatus;
 use althing_admin::address::host_port;
 use althing_api::keyspace::{
@@ -27,14 +27,14 @@ const SCRATCH_WAIT: Duration = Duration::from_secs(60);
 const SCRATCH_MEMORY_BYTES: u64 = 32 << 20;
 
 /// A temporary file's share of the volume.
-struct VolumeRoom {
+struct VolumeReservation {
     volume: Arc<VolumeStatus>,
     /// Kept as long as the file is.
-    _place: ScratchPlace,
+    _place: ScratchPermit,
     _memory: Reservation,
 }
 
-impl Room for VolumeRoom {
+impl Room for VolumeReservation {
     /// Beyond the reserve there is as much again, for what all files may still get until this is asked again.
     fn is_left(&self) -> bool {
         self.volume.has_room_to_spare()
@@ -188,7 +188,7 @@ impl RoutedKeyspace {
     }
 
     pub(super) async fn scratch_here(&self) -> Result<Scratch, KeyspaceError> {
-        let place = tokio::time::timeout(SCRATCH_WAIT, self.scratch_places.take()).await;
+        let place = tokio::time::timeout(SCRATCH_WAIT, self.scratch_permits.take()).await;
         let place = place.map_err(|_| KeyspaceError::TooManyRequests)?;
         let volume = Arc::clone(&self.member.volume);
         let file = elsewhere(move || volume.disk_space.temporary_file()).await?;
@@ -197,7 +197,7 @@ impl RoutedKeyspace {
             KeyspaceError::Stopped
         })?;
         let budget = self.layer.platform.tenants().memory();
-        let room = VolumeRoom {
+        let room = VolumeReservation {
             volume: Arc::clone(&self.member.volume),
             _place: place,
             _memory: budget.charge(MemoryAccount::BACKGROUND, SCRATCH_MEMORY_BYTES),

@@ -28,7 +28,7 @@ struct Sending {
     /// Moves to [`Awaited`] when the first byte is written. A notification has none.
     reply: Option<Reply>,
     /// Held until the last byte is written.
-    _place: Arc<Place>,
+    _place: Arc<CallPermit>,
 }
 
 type Queue = Mailbox<RpcMessage<Sending>>;
@@ -71,13 +71,13 @@ impl Load {
 }
 
 /// One call's share of it, held by its caller and by its bytes.
-struct Place {
+struct CallPermit {
     load: Arc<Load>,
     kind: CallKind,
     bytes: usize,
 }
 
-impl Place {
+impl CallPermit {
     fn take(load: &Arc<Load>, kind: CallKind, bytes: usize) -> Option<Arc<Self>> {
         let (calls, max) = load.calls(kind);
         let calls = calls.fetch_add(1, Ordering::Relaxed);
@@ -91,7 +91,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for CallPermit {
     fn drop(&mut self) {
         self.load.calls(self.kind).0.fetch_sub(1, Ordering::Relaxed);
         self.load.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
@@ -114,7 +114,7 @@ impl Link {
     /// One call, for as long as its caller waits.
     pub(super) async fn call(&self, kind: CallKind, body: Bytes) -> Result<Bytes, RpcError> {
         let busy = || RpcError::Busy(self.peer);
-        let place = Place::take(&self.load, kind, body.len()).ok_or_else(busy)?;
+        let place = CallPermit::take(&self.load, kind, body.len()).ok_or_else(busy)?;
         let (reply, answer) = oneshot::channel();
         let parcel = RpcMessage {
             id: 0,
@@ -130,7 +130,7 @@ impl Link {
 
     /// `false` if too much is under way.
     pub(super) fn notify(&self, body: Bytes) -> bool {
-        Place::take(&self.load, CallKind::Prompt, body.len()).is_some_and(|place| {
+        CallPermit::take(&self.load, CallKind::Prompt, body.len()).is_some_and(|place| {
             let parcel = RpcMessage {
                 id: 0,
                 body: Ok(body),
@@ -347,7 +347,7 @@ mod tests {
     #[test]
     fn calls_that_wait_for_news_keep_no_others_out() {
         let load = Arc::default();
-        let take = |kind| Place::take(&load, kind, 1);
+        let take = |kind| CallPermit::take(&load, kind, 1);
         let waits: Vec<_> = (0..WAITS_MAX).filter_map(|_| take(CallKind::Waits)).collect();
         assert_eq!(waits.len(), WAITS_MAX);
         assert!(take(CallKind::Waits).is_none());

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use althing_backup::Source;
 use althing_backup::source::etcd::EtcdSource;
-use althing_backup::work::witness::Witness;
+use althing_backup::work::fingerprint::SourceFingerprint;
 
 use crate::error::TransferError;
 
@@ -14,15 +14,15 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct SourceIdentity<'a> {
     pub(crate) source: &'a EtcdSource,
     pub(crate) cluster: String,
-    pub(crate) witness: Option<Witness>,
+    pub(crate) fingerprint: Option<SourceFingerprint>,
     pub(crate) through: i64,
 }
 
 impl SourceIdentity<'_> {
     pub(crate) async fn check(&self) -> Result<(), TransferError> {
         let mut is_other = self.source.head().await?.cluster != self.cluster;
-        if let Some(witness) = self.witness.as_ref().filter(|_| !is_other) {
-            is_other = witness.contradicts(self.source, self.through).await?;
+        if let Some(fingerprint) = self.fingerprint.as_ref().filter(|_| !is_other) {
+            is_other = fingerprint.contradicts(self.source, self.through).await?;
         }
         if is_other {
             return Err(TransferError::new(

@@ -9,7 +9,7 @@ use althing_backup::source::etcd::EtcdSource;
 use althing_backup::target::stage::Stage;
 use althing_backup::work::Progress;
 use althing_backup::work::compare::Compared;
-use althing_backup::work::import::{Import, Place};
+use althing_backup::work::import::{Import, ImportPosition};
 use althing_backup::{BackupError, Revision, Source};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -47,7 +47,7 @@ pub(super) struct CopyPlan<'a> {
     /// Only an etcd has one.
     pub(super) examination: Option<&'a Examination<'a>>,
     /// Where it notes how far it is, and how far an interrupted one has got.
-    pub(super) resume: Option<(&'a ResumeFile, Option<Place>)>,
+    pub(super) resume: Option<(&'a ResumeFile, Option<ImportPosition>)>,
     /// Whether the keys are compared before it follows.
     pub(super) compares: bool,
     /// Whether the switch waits until the source has had no change for a while.
@@ -118,13 +118,13 @@ impl Migration<'_> {
             through.send_replace(loaded.through);
             progress.send_modify(|progress| (progress.changes, progress.bytes) = (loaded.changes, loaded.bytes));
         };
-        let (own_witness, (permit, mut permitted)) = (Mutex::default(), watch::channel(None));
-        let witness = notes.map_or(&own_witness, |notes| &notes.witness);
-        let note = |place: &Place| notes.into_iter().for_each(|notes| notes.write(place));
+        let (own_fingerprint, (permit, mut permitted)) = (Mutex::default(), watch::channel(None));
+        let fingerprint = notes.map_or(&own_fingerprint, |notes| &notes.fingerprint);
+        let note = |place: &ImportPosition| notes.into_iter().for_each(|notes| notes.write(place));
         let identity = |through: i64| SourceIdentity {
             source,
             cluster: cluster.clone(),
-            witness: witness.lock().clone(),
+            fingerprint: fingerprint.lock().clone(),
             through,
         };
         let steps = async {
@@ -136,7 +136,7 @@ impl Migration<'_> {
             let mut work = Import::begin(source, stage, place, &report, &note)
                 .await
                 .map_err(begin_again)?;
-            work.keep_witness(witness);
+            work.keep_fingerprint(fingerprint);
             work.keys().await.map_err(begin_again)?;
             // A tenant that moves takes its quota along.
             if examination.is_some() {

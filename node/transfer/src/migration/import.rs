@@ -4,7 +4,7 @@ use althing_admin::transfer::TransferReport;
 use althing_backup::Source;
 use althing_backup::source::fence::EtcdFence;
 use althing_backup::work::Clients;
-use althing_backup::work::import::Place;
+use althing_backup::work::import::ImportPosition;
 use indicatif::HumanCount;
 use tracing::{info, warn};
 
@@ -89,7 +89,7 @@ impl Migration<'_> {
             is_resumable: true,
             needs_login,
         };
-        let (destination, place) = Destination::open::<Place>(&self.endpoints, &list, stages, origin).await?;
+        let (destination, place) = Destination::open::<ImportPosition>(&self.endpoints, &list, stages, origin).await?;
         if !source.is_shared() && source.users().await?.is_none() {
             info!("the users of the etcd do not come along: only a snapshot file has their passwords");
         }

@@ -16,7 +16,7 @@ use althing_plan::layout::loads::PendingLoads;
 use althing_plan::layout::ownership::{LayoutClaim, rivals};
 use althing_plan::layout::tenant::Binding;
 use althing_plan::layout::{
-    ClusterSeen, LayoutDecision, LayoutObserved, LayoutStep, Obstacle, Seen, assess, changes, decide, keyspaces,
+    ClusterSeen, LayoutDecision, LayoutObserved, LayoutStep, ObservedMap, Obstacle, assess, changes, decide, keyspaces,
     undeclared,
 };
 use althing_plan::model::{Observed, Wait};
@@ -71,7 +71,7 @@ struct Round<'a> {
     claims: Vec<LayoutClaim>,
     /// The admin URL of the leader.
     leader: Option<String>,
-    layout: Seen,
+    layout: ObservedMap,
     /// Empty without the map.
     tenants: TenantList,
     conditions: Conditions,
@@ -140,16 +140,16 @@ pub(super) async fn look(
             .turn(name, raw, before.get(name).unwrap_or(&nothing), &mut look)
             .await?;
     }
-    if let Seen::Layout(layout) = &round.layout {
+    if let ObservedMap::Layout(layout) = &round.layout {
         look.undeclared = undeclared(&keyspaces(layout), &round.claims);
     }
     Ok(look)
 }
 
-async fn ask(shared: &Shared, leader: Option<&str>) -> (Seen, TenantList, Conditions) {
+async fn ask(shared: &Shared, leader: Option<&str>) -> (ObservedMap, TenantList, Conditions) {
     match async { shared.asker.tenants(leader?).await.ok() }.await {
-        Some((layout, tenants, conditions)) => (Seen::Layout(layout), tenants, conditions),
-        None => (Seen::NoLeader, TenantList::default(), Conditions::default()),
+        Some((layout, tenants, conditions)) => (ObservedMap::Layout(layout), tenants, conditions),
+        None => (ObservedMap::NoLeader, TenantList::default(), Conditions::default()),
     }
 }
 

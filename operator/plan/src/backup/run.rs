@@ -10,7 +10,7 @@ use althing_admin::{KeyspaceRequest, KeyspaceState, KeyspaceStatus, LayoutStatus
 use althing_crds::names::{DEFAULT_KEYSPACE, TEST_KEYSPACE};
 
 use super::conditions;
-use crate::layout::{ClusterSeen, Seen};
+use crate::layout::{ClusterSeen, ObservedMap};
 use crate::{ConditionState, ConditionStatus, Reason};
 
 /// How many times the size of the saved keyspace each member must have free for a test. The keys pass through the log
@@ -123,7 +123,7 @@ pub struct RunObserved {
     /// The Job.
     pub job: JobSeen,
     /// The shard map. Only restores need it.
-    pub layout: Seen,
+    pub layout: ObservedMap,
     /// An earlier restore of the same keyspace that has not ended.
     pub ahead: Option<String>,
     /// The operator's finalizer on the object.
@@ -371,7 +371,7 @@ fn plan_for(wanted: &Wanted, observed: &RunObserved, subject: &str) -> RunPlan {
 #[must_use]
 pub fn plan_all(wanted: &Wanted, observed: &RunObserved) -> RunPlan {
     let planned = plan_for(wanted, observed, "all keyspaces");
-    if let (Some(RunStep::Close(_)), Seen::Layout(map)) = (&planned.step, &observed.layout)
+    if let (Some(RunStep::Close(_)), ObservedMap::Layout(map)) = (&planned.step, &observed.layout)
         && let Some(message) = cluster_in_use(&map.keyspaces)
     {
         return RunPlan::state(RunState::Failed { message });
@@ -384,12 +384,12 @@ pub fn plan_all(wanted: &Wanted, observed: &RunObserved) -> RunPlan {
 #[must_use]
 pub fn plan_test(wanted: &Wanted, observed: &RunObserved, is_tenant: bool) -> RunPlan {
     let name = &wanted.keyspace;
-    let Seen::Layout(map) = &observed.layout else {
+    let ObservedMap::Layout(map) = &observed.layout else {
         return plan(wanted, observed);
     };
     if is_tenant {
         let mut without = observed.clone();
-        if let Seen::Layout(map) = &mut without.layout {
+        if let ObservedMap::Layout(map) = &mut without.layout {
             map.keyspaces.retain(|keyspace| keyspace.name != *name);
         }
         if without.job == JobSeen::Absent {
@@ -473,8 +473,8 @@ fn begin(wanted: &Wanted, observed: &RunObserved) -> RunPlan {
         return RunPlan::wait(Reason::AnotherRestore, message);
     }
     let map = match &observed.layout {
-        Seen::Layout(map) => map,
-        Seen::NoLeader => return no_leader(wanted),
+        ObservedMap::Layout(map) => map,
+        ObservedMap::NoLeader => return no_leader(wanted),
     };
     // The meta group writes its first map a moment after the bootstrap.
     if !map.keyspaces.iter().any(|keyspace| keyspace.name == DEFAULT_KEYSPACE) {
@@ -577,8 +577,8 @@ fn clean(wanted: &Wanted, observed: &RunObserved, end: RunPlan) -> RunPlan {
         return paused(wanted);
     }
     let map = match &observed.layout {
-        Seen::Layout(map) => map,
-        Seen::NoLeader => return no_leader(wanted),
+        ObservedMap::Layout(map) => map,
+        ObservedMap::NoLeader => return no_leader(wanted),
     };
     let present = map.keyspaces.iter().find(|present| present.name == wanted.keyspace);
     match present.map(|present| present.state) {

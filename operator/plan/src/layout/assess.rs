@@ -11,7 +11,7 @@ use althing_crds::names::DEFAULT_KEYSPACE;
 use althing_crds::{KeyspaceSummary, LayoutOperation, ShardLayoutStatus, ShardState, SuggestedSplit, ValidatedLayout};
 
 use super::ownership::LayoutClaim;
-use super::{LayoutObserved, LayoutPlan, Obstacle, Seen, keyspace};
+use super::{LayoutObserved, LayoutPlan, ObservedMap, Obstacle, keyspace};
 use crate::cluster::space::{forecast, within_hours};
 use crate::cluster::view::{CAUGHT_UP_LAG, coarse_lag};
 use crate::{ConditionKind, ConditionState, ConditionStatus};
@@ -65,8 +65,8 @@ pub fn assess(
     refused: Option<&Obstacle>,
 ) -> LayoutAssessment {
     let layout = match &observed.layout {
-        Seen::Layout(layout) => Some(layout),
-        Seen::NoLeader => None,
+        ObservedMap::Layout(layout) => Some(layout),
+        ObservedMap::NoLeader => None,
     };
     let present = layout.and_then(|layout| keyspace(desired, layout));
     // A paused layout's keyspace goes on, so it is judged by its state.

@@ -7,7 +7,7 @@ use althing_admin::transfer::is_loading;
 use althing_crds::names::DEFAULT_KEYSPACE;
 use althing_crds::{RestoreSource, ShardLayout};
 
-use super::{LayoutObserved, LayoutPlan, LayoutStep, Obstacle, Seen};
+use super::{LayoutObserved, LayoutPlan, LayoutStep, ObservedMap, Obstacle};
 use crate::Reason;
 
 /// The orders that bring keys to a layout's keyspace, beside its own `spec.restoreFrom`.
@@ -39,7 +39,8 @@ pub(super) fn await_keys(
     loads: &PendingLoads,
     plan: &mut LayoutPlan,
 ) -> Option<KeyspaceRestore> {
-    let (Seen::Layout(map), None, None) = (&observed.layout, &plan.obstacle, &layout.metadata.deletion_timestamp)
+    let (ObservedMap::Layout(map), None, None) =
+        (&observed.layout, &plan.obstacle, &layout.metadata.deletion_timestamp)
     else {
         return None;
     };

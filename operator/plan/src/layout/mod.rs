@@ -47,7 +47,7 @@ pub struct LayoutObserved {
     /// The hours within which the quota is used up, as the status tells them; `None`: it does not.
     pub told_hours: Option<u64>,
     /// The answer of the meta group's leader.
-    pub layout: Seen,
+    pub layout: ObservedMap,
     /// The tenant of the keyspace's name, as that leader has listed it afterwards.
     pub tenant: TenantStatus,
 }
@@ -67,7 +67,7 @@ pub struct ClusterSeen {
 
 /// The answer of the meta group's leader.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Seen {
+pub enum ObservedMap {
     /// The shard map.
     Layout(LayoutStatus),
     /// There is no leader, or it does not answer.
@@ -104,8 +104,8 @@ impl LayoutStep {
     pub fn describe(&self, desired: &ValidatedLayout, observed: &LayoutObserved) -> String {
         let (layout, name) = (&desired.name, &desired.keyspace);
         let exists = match &observed.layout {
-            Seen::Layout(layout) => keyspace(desired, layout).is_some(),
-            Seen::NoLeader => false,
+            ObservedMap::Layout(layout) => keyspace(desired, layout).is_some(),
+            ObservedMap::NoLeader => false,
         };
         match self {
             Self::AddFinalizer => format!("keep ShardLayout {layout} until its keyspace is deleted"),
@@ -244,7 +244,7 @@ pub fn plan(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan 
     match &observed.layout {
         // The meta group writes its first map a moment after the bootstrap. A keyspace requested before that would be
         // created first.
-        Seen::Layout(layout) if !layout.keyspaces.iter().any(|one| one.name == DEFAULT_KEYSPACE) => {
+        ObservedMap::Layout(layout) if !layout.keyspaces.iter().any(|one| one.name == DEFAULT_KEYSPACE) => {
             LayoutPlan::obstacle(
                 Reason::NotBootstrapped,
                 format!(
@@ -254,7 +254,7 @@ pub fn plan(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan 
                 false,
             )
         }
-        Seen::Layout(layout) => match &observed.client_authorities {
+        ObservedMap::Layout(layout) => match &observed.client_authorities {
             Ok(authorities) => {
                 let request = KeyspaceRequest {
                     client_authorities: authorities.clone(),
@@ -266,7 +266,7 @@ pub fn plan(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan 
             // Without them, other clients would get into a new keyspace.
             Err(message) => LayoutPlan::obstacle(Reason::ClientCARefused, message.clone(), true),
         },
-        Seen::NoLeader if cluster.stopped => LayoutPlan::obstacle(
+        ObservedMap::NoLeader if cluster.stopped => LayoutPlan::obstacle(
             Reason::Hibernating,
             format!(
                 "spec.members of RaftCluster {} is 0: no member runs, and the volumes keep the keyspace",
@@ -274,8 +274,8 @@ pub fn plan(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan 
             ),
             false,
         ),
-        Seen::NoLeader if cluster.bootstrapped => no_leader(desired),
-        Seen::NoLeader => LayoutPlan::obstacle(
+        ObservedMap::NoLeader if cluster.bootstrapped => no_leader(desired),
+        ObservedMap::NoLeader => LayoutPlan::obstacle(
             Reason::NotBootstrapped,
             format!("RaftCluster {} does not exist yet: see its conditions", desired.cluster),
             false,
@@ -355,7 +355,7 @@ fn ending(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan {
         Some(_) => {}
     }
     match &observed.layout {
-        Seen::Layout(layout) => match keyspace(desired, layout).map(|keyspace| keyspace.state) {
+        ObservedMap::Layout(layout) => match keyspace(desired, layout).map(|keyspace| keyspace.state) {
             None => released("the keyspace is gone"),
             Some(KeyspaceState::Dropping) => LayoutPlan::obstacle(
                 Reason::Dropping,
@@ -367,6 +367,6 @@ fn ending(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan {
                 "the layout is being deleted and spec.deletionPolicy is Delete",
             ),
         },
-        Seen::NoLeader => no_leader(desired),
+        ObservedMap::NoLeader => no_leader(desired),
     }
 }

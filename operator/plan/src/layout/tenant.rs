@@ -6,7 +6,7 @@ use althing_crds::names::DEFAULT_KEYSPACE;
 use althing_crds::{DeletionPolicy, ShardLayout, ShardLayoutStatus};
 use k8s_openapi::jiff::Timestamp;
 
-use super::{LayoutObserved, LayoutPlan, LayoutStep, Obstacle, Seen, access, ownership};
+use super::{LayoutObserved, LayoutPlan, LayoutStep, ObservedMap, Obstacle, access, ownership};
 use crate::Reason;
 use crate::cluster::space::within_hours;
 
@@ -63,7 +63,7 @@ impl<'a> Binding<'a> {
     }
 
     fn keyspace(&self) -> Option<&'a althing_admin::KeyspaceStatus> {
-        let Seen::Layout(map) = &self.observed.layout else {
+        let ObservedMap::Layout(map) = &self.observed.layout else {
             return None;
         };
         map.keyspaces.iter().find(|one| one.name == self.layout.spec.keyspace)

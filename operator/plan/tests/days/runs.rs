@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use althing_admin::KeyspaceStatus;
 use althing_plan::backup::run::{Finalizer, JobSeen, Report, RunObserved, RunState, RunStep, Work};
-use althing_plan::layout::{ClusterSeen, Seen};
+use althing_plan::layout::{ClusterSeen, ObservedMap};
 
 use crate::backups::{keyspace, map, planned};
 
@@ -57,7 +57,11 @@ impl Runs {
             let observed = RunObserved {
                 cluster: Some(cluster),
                 job,
-                layout: if leads { map(vec![present]) } else { Seen::NoLeader },
+                layout: if leads {
+                    map(vec![present])
+                } else {
+                    ObservedMap::NoLeader
+                },
                 ahead: is_second.then(|| "first".to_owned()),
                 finalizer: Finalizer::Absent,
                 free_bytes: None,

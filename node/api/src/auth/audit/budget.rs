@@ -11,7 +11,7 @@ const FREE_PER_OWN: u64 = 4;
 /// Keyspaces whose dropped lines are counted by name. Those of further ones are counted together.
 const NAMED_KEYSPACES_MAX: usize = 100;
 
-/// What has a share of its own in a keyspace. Strangers can cause refusals, and applications deletions, at any rate.
+/// What has a share of its own in a keyspace. AnonymousRequests can cause refusals, and applications deletions, at any rate.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum LineKind {
     Refusal,

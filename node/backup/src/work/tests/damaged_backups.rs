@@ -3,7 +3,7 @@
 use super::*;
 use crate::catalog::Retention;
 
-fn restore_of<'a>(storage: &'a Storage, note: &'a (dyn Fn(&restore::Place) + Send + Sync)) -> Restore<'a> {
+fn restore_of<'a>(storage: &'a Storage, note: &'a (dyn Fn(&restore::RestorePosition) + Send + Sync)) -> Restore<'a> {
     Restore {
         storage,
         keyspace: "orders",
@@ -81,7 +81,7 @@ async fn a_restore_that_a_damaged_segment_has_stopped_names_a_way_to_an_earlier_
     let path = format!("{}/{}", manifests[3].folder(), manifests[3].objects[0].name);
     storage.write(&path, Bytes::from_static(b"damaged")).await.unwrap();
     let (target, noted) = (Loaded::default(), Mutex::new(None));
-    let note = |place: &restore::Place| *noted.lock() = Some(place.clone());
+    let note = |place: &restore::RestorePosition| *noted.lock() = Some(place.clone());
     let restore = restore_of(&storage, &note);
     let stopped = restore
         .plainly(Point::Latest, None, &target)

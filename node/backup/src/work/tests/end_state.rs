@@ -75,7 +75,7 @@ async fn a_restore_of_any_revision_loads_each_surviving_key_once_wherever_it_is_
         (5..=65).flat_map(|revision| [0, 1, 2, 99].map(|patience| (Revision(revision), patience)))
     {
         let (target, noted) = (Staged::default(), Mutex::new(None));
-        let note = |place: &restore::Place| *noted.lock() = Some(place.clone());
+        let note = |place: &restore::RestorePosition| *noted.lock() = Some(place.clone());
         let restore = Restore {
             storage: &storage,
             keyspace: "orders",

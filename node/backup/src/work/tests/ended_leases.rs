@@ -22,7 +22,7 @@ async fn a_lease_that_ended_after_the_restored_revision_has_its_whole_time_also_
     let revision = Revision(5);
     for is_interrupted in [false, true] {
         let (target, noted) = (Loaded::default(), Mutex::new(None));
-        let note = |place: &restore::Place| *noted.lock() = Some(place.clone());
+        let note = |place: &restore::RestorePosition| *noted.lock() = Some(place.clone());
         let restore = Restore {
             storage: &storage,
             keyspace: "orders",

@@ -13,7 +13,7 @@ async fn restored(storage: &Storage, target: &Loaded) -> Result<restore::Restore
     restore_of(storage, &|_| {}).plainly(Point::Latest, None, target).await
 }
 
-fn restore_of<'a>(storage: &'a Storage, note: &'a (dyn Fn(&restore::Place) + Send + Sync)) -> Restore<'a> {
+fn restore_of<'a>(storage: &'a Storage, note: &'a (dyn Fn(&restore::RestorePosition) + Send + Sync)) -> Restore<'a> {
     Restore {
         storage,
         keyspace: "orders",
@@ -66,7 +66,7 @@ async fn a_time_has_its_users_also_after_an_interruption_and_if_no_key_has_chang
         save_changes(&backups).await.unwrap();
     }
     let (target, noted) = (Loaded::default(), Mutex::new(None));
-    let note = |place: &restore::Place| *noted.lock() = Some(place.clone());
+    let note = |place: &restore::RestorePosition| *noted.lock() = Some(place.clone());
     let restore = restore_of(&storage, &note);
     *target.patience.lock() = Some(0);
     assert!(restore.plainly(Point::Time(2_500), None, &target).await.is_err());

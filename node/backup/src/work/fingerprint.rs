@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 
 /// The newest change that an import has loaded.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Witness {
+pub struct SourceFingerprint {
     key: Bytes,
     pub(super) revision: i64,
     checksum: Checksum,
 }
 
-impl Witness {
+impl SourceFingerprint {
     pub(super) fn of(change: &Change) -> Self {
         let mut checksum = Checksum::default();
         if let Change::Put(row) = change {

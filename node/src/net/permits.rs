@@ -1,4 +1,4 @@
-//! Places for connections, of which the quietest gives way: so connections that say nothing keep no others out.
+//! ConnectionPermits for connections, of which the quietest gives way: so connections that say nothing keep no others out.
 
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -10,12 +10,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 /// So many places for connections.
 #[derive(Debug)]
-pub(crate) struct Places {
+pub(crate) struct ConnectionPermits {
     free: Arc<Semaphore>,
     visits: Visits,
 }
 
-impl Places {
+impl ConnectionPermits {
     /// All free.
     pub(crate) fn new(count: usize) -> Self {
         Self {
@@ -152,7 +152,7 @@ mod tests {
         fn poll<T>(taking: Pin<&mut impl Future<Output = T>>) -> Poll<T> {
             taking.poll(&mut Context::from_waker(Waker::noop()))
         }
-        let places = Places::new(2);
+        let places = ConnectionPermits::new(2);
         let (Poll::Ready((_settled, visit)), Poll::Ready((silent, mut quiet))) =
             (poll(pin!(places.take())), poll(pin!(places.take())))
         else {

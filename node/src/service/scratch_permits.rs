@@ -10,15 +10,15 @@ const PLACES_MAX: usize = 4;
 const PLACES_OF_ONE_MAX: usize = 2;
 
 /// The places of a member, as one keyspace may have them.
-pub(crate) struct ScratchPlaces {
+pub(crate) struct ScratchPermits {
     of_one: Arc<Semaphore>,
     of_all: Arc<Semaphore>,
 }
 
 /// A place, until this is dropped.
-pub(crate) type ScratchPlace = [OwnedSemaphorePermit; 2];
+pub(crate) type ScratchPermit = [OwnedSemaphorePermit; 2];
 
-impl Default for ScratchPlaces {
+impl Default for ScratchPermits {
     fn default() -> Self {
         Self {
             of_one: Arc::new(Semaphore::new(PLACES_OF_ONE_MAX)),
@@ -27,7 +27,7 @@ impl Default for ScratchPlaces {
     }
 }
 
-impl ScratchPlaces {
+impl ScratchPermits {
     /// The same places for another keyspace.
     #[must_use]
     pub(crate) fn for_another(&self) -> Self {
@@ -38,7 +38,7 @@ impl ScratchPlaces {
     }
 
     /// Waits for a place. First for one of the keyspace: so it has few in the line for those of all.
-    pub(crate) async fn take(&self) -> ScratchPlace {
+    pub(crate) async fn take(&self) -> ScratchPermit {
         [take(&self.of_one).await, take(&self.of_all).await]
     }
 }
@@ -55,7 +55,7 @@ mod tests {
     use std::task::{Context, Poll, Waker};
 
     /// A place, if there is one now.
-    fn place(keyspace: &ScratchPlaces) -> Option<ScratchPlace> {
+    fn place(keyspace: &ScratchPermits) -> Option<ScratchPermit> {
         match pin!(keyspace.take()).poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(place) => Some(place),
             Poll::Pending => None,
@@ -64,13 +64,13 @@ mod tests {
 
     #[test]
     fn a_keyspace_whose_clients_read_slowly_leaves_places_for_the_others() {
-        let member = ScratchPlaces::default();
+        let member = ScratchPermits::default();
         let [slow, quick] = [(); 2].map(|()| member.for_another());
-        let kept: Vec<ScratchPlace> = (0..PLACES_MAX).filter_map(|_| place(&slow)).collect();
+        let kept: Vec<ScratchPermit> = (0..PLACES_MAX).filter_map(|_| place(&slow)).collect();
         assert_eq!(kept.len(), PLACES_OF_ONE_MAX);
         assert!(place(&quick).is_some());
         drop(kept);
-        let all: Vec<ScratchPlace> = (0..=PLACES_MAX).filter_map(|_| place(&member.for_another())).collect();
+        let all: Vec<ScratchPermit> = (0..=PLACES_MAX).filter_map(|_| place(&member.for_another())).collect();
         assert_eq!(all.len(), PLACES_MAX, "of all keyspaces together");
     }
 }
