@@ -69,7 +69,7 @@ spec:
                 type: boolean
               auth:
                 description: |-
-                  Enables authentication, with exactly these users and roles. It needs TLS. If it is removed, these users are
+                  Enables authentication, with exactly these users and roles. It needs TLS, and but for `default` a Service. If it is removed, these users are
                   deleted, and authentication stays on.
                 nullable: true
                 properties:
@@ -1045,7 +1045,9 @@ spec:
             - message: "spec.service: the keyspace default has the Service of its RaftCluster; name another keyspace"
               rule: "!has(self.service) || (has(self.keyspace) && self.keyspace != 'default')"
             - message: "spec.deliverTo and spec.auth need a Service; add `service: {}`"
-              rule: has(self.service) || !(has(self.deliverTo) || has(self.auth))
+              rule: >-
+                has(self.service) || !(has(self.deliverTo) || (has(self.auth) &&
+                has(self.keyspace) && self.keyspace != 'default'))
             - message: "spec.tls.revokedAt: only a keyspace other than default, with a port or a Service, has certificates of its own"
               rule: "!has(self.tls) || !has(self.tls.revokedAt) || has(self.service) || (has(self.port) && has(self.keyspace) && self.keyspace != 'default')"
             - message: "spec.admitClusterClients: the keyspace default always admits them; name another keyspace, or leave it out"

@@ -92,6 +92,52 @@ fn wait_endpoints(cluster: &Cluster<'_>, layout: &str, count: usize) -> BTreeSet
 
 #[test]
 #[ignore = "needs the bed: cargo xtask e2e"]
+fn default_has_declared_users_and_keeps_them_in_a_rollback() {
+    let testbed = testbed();
+    install_operator(&testbed, &[]);
+    let (s3, cluster) = (testbed.s3_server().unwrap(), Cluster::named(&testbed, "ordinary"));
+    let mut objects = base(&cluster, &s3, &Value::Null);
+    let password = format!("of-{}", std::process::id());
+    let auth = json!({
+        "roles": [{"name": "app", "permissions": [{"prefix": "/app/", "access": "ReadWrite"}]}],
+        "users": [{"name": "app", "passwordSecretName": "app", "roles": ["app"]}],
+    });
+    objects.extend([
+        json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "app"}, "stringData": {"password": password}}),
+        object(&cluster, "ShardLayout", "main", &json!({"clusterRef": {"name": cluster.name}, "auth": auth})),
+    ]);
+    let schedule = objects.iter().position(|one| one["kind"] == "RaftBackupSchedule").unwrap();
+    let mut schedule = objects.remove(schedule);
+    apply(&cluster, objects);
+    cluster.wait_ready(3, CHANGE_LIMIT);
+    let cluster = cluster.with_tls();
+    cluster.wait_layout("main", 1);
+    let put = |key: &str| run(cluster.client().args(["put", key, "v", &format!("--user=app:{password}")]));
+    insist("the user writes", || put("/app/good"));
+    assert!(put("/other").unwrap_err().to_string().contains("permission denied"));
+
+    schedule["spec"]["continuous"] = false.into();
+    apply(&cluster, [schedule]);
+    cluster.wait_object(SCHEDULE, "has a backup", |found| {
+        found["status"]["lastBackupAt"].as_str().map(drop).ok_or_else(|| found["status"].to_string())
+    });
+    put("/app/mistake").unwrap();
+    let mut restore = source(&s3);
+    restore["clusterRef"] = json!({"name": cluster.name});
+    restore["replace"] = json!({"confirmKeyspace": "default", "saveAs": "before"});
+    apply(&cluster, [object(&cluster, "RaftRestore", "undo", &restore)]);
+    wait_phase(&cluster, "raftrestore/undo", "Complete");
+    insist("the user writes again", || put("/app/next"));
+    let keys = cluster.etcdctl(&["get", "--prefix", "--keys-only", "/"]);
+    assert_eq!(Vec::from_iter(keys.split_whitespace()), ["/app/good", "/app/next"]);
+    assert!(put("/other").unwrap_err().to_string().contains("permission denied"));
+    cluster.wait_ready(3, CHANGE_LIMIT);
+    cluster.leader();
+    cluster.delete();
+}
+
+#[test]
+#[ignore = "needs the bed: cargo xtask e2e"]
 fn a_tenant_has_declared_users_and_a_certificate_that_is_revoked_alone() {
     let testbed = testbed();
     install_operator(&testbed, &[]);

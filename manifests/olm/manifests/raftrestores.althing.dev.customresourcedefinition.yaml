@@ -586,9 +586,9 @@ spec:
                 into spec.replace.confirmKeyspace
               rule: "!has(self.replace) || self.replace.confirmKeyspace == self.keyspace"
             - message: >-
-                spec.replace is for a whole keyspace other than default, and takes neither
-                spec.prefix nor spec.test
-              rule: "!has(self.replace) || (self.keyspace != 'default' && !has(self.prefix) && (!has(self.test) || !self.test))"
+                spec.replace is for a whole keyspace, and takes neither spec.prefix nor
+                spec.test
+              rule: "!has(self.replace) || (!has(self.prefix) && (!has(self.test) || !self.test))"
             - message: >-
                 spec.replace.saveAs must be a name that no keyspace has, such as
                 blue-before-rollback
