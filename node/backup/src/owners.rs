@@ -111,13 +111,6 @@ pub async fn claim(storage: &Storage, name: &str, uid: &str, head: &Head) -> Res
             return Ok(folder.to_owned());
         }
     }
-    // A keyspace has one tenant, whose UID a member of 0.1.0 does not know after a downgrade.
-    if let Some(id) = head.keyspace_id
-        && let Some(folder) = Folder::of_keyspace(storage, name, cluster, id).await?
-        && folder.histories[cluster].recorded.is_some()
-    {
-        return Ok(folder.name);
-    }
     let owner = Owner::new(uid).at(cluster, head.keyspace_id.unwrap_or_default());
     let first = Folder::read(storage, name).await?;
     let folder = if !Folder::read(storage, &later).await?.histories.is_empty() {

@@ -82,7 +82,7 @@ fn gaps(facts: &Facts<'_>) -> Vec<String> {
         if *is_lost {
             format!("{name} says nothing: {reason}")
         } else {
-            format!("{name} says nothing of the past, as members of earlier releases: {reason}")
+            format!("{name} says nothing of the past: {reason}")
         }
     });
     let least = least(facts.windows);

@@ -44,7 +44,7 @@ impl Told {
 pub struct Silence {
     /// The reason.
     pub reason: String,
-    /// Whether it does not answer at all. Otherwise it remembers nothing, as those of earlier releases.
+    /// Whether it does not answer at all. Otherwise only its history is missing.
     pub is_lost: bool,
 }
 

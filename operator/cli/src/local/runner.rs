@@ -442,12 +442,7 @@ impl Runner {
         let Some(member) = self.members.get(&ordinal) else {
             return false;
         };
-        match (&member.state, status.process_id) {
-            (State::Running { process, .. }, Some(pid)) => process.pid() == pid,
-            // An older member does not report its pid.
-            (State::Running { .. }, None) => member.known.id.as_ref().is_none_or(|id| *id == status.member_id),
-            (State::Waiting { .. } | State::Stopping { .. }, _) => false,
-        }
+        matches!(&member.state, State::Running { process, .. } if Some(process.pid()) == status.process_id)
     }
 
     /// Members that have a process, or must have one.

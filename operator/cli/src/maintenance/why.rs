@@ -42,7 +42,6 @@ async fn ask(member: &Member, windows: &Windows) -> Witness {
         name: member.name.clone(),
         told: told.map_err(|reason| Silence {
             reason,
-            // One of an earlier release has a status and remembers nothing.
             is_lost: status.is_err(),
         }),
     }

@@ -10,7 +10,7 @@ use crate::Reason;
 use crate::cluster::advice::{Action, Advice, Correction, Precondition};
 use crate::cluster::guard::quorum;
 use crate::cluster::planner::Draft;
-use crate::cluster::view::{FIRST_SHARD, META};
+use crate::cluster::view::META;
 use crate::model::{Ordinal, Report, Step, Volume, Workload};
 
 /// The first member of a new cluster.
@@ -197,10 +197,7 @@ pub(crate) fn explain_missing_leader(draft: &mut Draft<'_>) {
 /// election.
 fn missing_voters(draft: &Draft<'_>) -> Option<String> {
     let observed = draft.observed;
-    let group = observed
-        .groups
-        .get(&META)
-        .or_else(|| observed.groups.get(&FIRST_SHARD))?;
+    let group = observed.groups.get(&META)?;
     let (active, voters) = (group.active.len(), group.voters.len());
     if active >= quorum(voters) {
         return None;

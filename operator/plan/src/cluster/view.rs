@@ -11,9 +11,6 @@ use crate::model::{Consensus, Group, MemberId, Place, Report};
 /// The meta group. Its members are the cluster's members, and its state is the shard map.
 pub const META: u64 = 0;
 
-/// The first shard of the default keyspace: the members' group of a version without a meta group.
-pub const FIRST_SHARD: u64 = 1;
-
 /// The role of a leader in `ShardStatus::role`.
 const ROLE_LEADER: &str = "Leader";
 
@@ -55,16 +52,13 @@ pub fn report(status: &NodeStatus) -> Report {
 #[must_use]
 pub fn leader<'a>(statuses: impl IntoIterator<Item = &'a NodeStatus>) -> Option<&'a NodeStatus> {
     let statuses: Vec<&NodeStatus> = statuses.into_iter().collect();
-    let reports = |group: u64| replicas(&statuses, group);
-    // During an upgrade, some members have a meta group already.
-    let meta = reports(META);
-    leading(if meta.is_empty() { reports(FIRST_SHARD) } else { meta }).map(|(status, _)| status)
+    leading(replicas(&statuses, META)).map(|(status, _)| status)
 }
 
 /// The configuration as the leader reports it. `members` is the leader's `/v1/members`.
 #[must_use]
 pub fn consensus(leader: &NodeStatus, members: &MemberList) -> Option<Consensus> {
-    let shard = shard(leader, META).or_else(|| shard(leader, FIRST_SHARD))?;
+    let shard = shard(leader, META)?;
     let own = MemberId(leader.member_id.clone());
     let mut lag: BTreeMap<MemberId, u64> = shard
         .progress

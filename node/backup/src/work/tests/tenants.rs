@@ -44,8 +44,6 @@ async fn a_folder_is_adopted_by_the_keyspace_that_was_saved_last_and_by_no_other
     // After a rollback.
     first.change(|history| (history.keyspace_id, history.jumped) = (Some(3), REVISION_JUMP));
     assert_eq!(save(&first, &storage, &uid(1)).await.unwrap(), "orders");
-    // And after a downgrade.
-    assert_eq!(save(&first, &storage, &uid(3)).await.unwrap(), "orders");
     assert_eq!(
         Folder::read(&storage, "orders").await.unwrap().uid(CLUSTER),
         Some(uid(1))
