@@ -178,6 +178,14 @@ async fn default_is_replaced_under_open_connections_and_stays_so_after_a_restart
     let mut nodes = crate::support::cluster_of(3).await;
     let open = nodes[1].channel();
     assert!(keys(&open).await.unwrap().is_empty());
+    // As the CLI of 0.1.1 begins its load in place.
+    call(
+        &nodes,
+        "PUT keyspaces/default",
+        json!({"shards": 1, "loading": true}),
+        409,
+    )
+    .await;
     let load = Load::stage_into(&nodes, "default", None).await;
     load.fill(&nodes, vec![row("k", [7, 9, 2], 0)], &[]).await;
     assert!(keys(&open).await.unwrap().is_empty(), "it serves meanwhile");

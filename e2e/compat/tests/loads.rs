@@ -203,7 +203,7 @@ async fn default_is_as_it_was_after_a_cancelled_restore_or_rollback_and_its_back
     cli.succeeds("restore all");
     cli.succeeds(BACK_UP);
     client.put("mistake", "").await.unwrap();
-    let roll_back = "restore all --replace=before --holder=job";
+    let roll_back = "restore all --keyspace=default --replace=before --holder=job";
     stop(roll_back);
     client.put("later", "").await.unwrap();
     assert_eq!(names(&client).await, "good later mistake");
@@ -212,9 +212,12 @@ async fn default_is_as_it_was_after_a_cancelled_restore_or_rollback_and_its_back
     assert_eq!(names(&client).await, "good next");
 
     cli.succeeds(BACK_UP);
-    in_folder(&last).succeeds("restore all --all-keyspaces");
+    let whole = in_folder(&last);
+    whole.stop_at("restore all --all-keyspaces", "/rows", "TERM");
+    assert!(whole.report()["failure"].as_str().unwrap().contains("stay closed"));
+    whole.succeeds("restore all --all-keyspaces");
     assert_eq!(names(&last.client(0, DEFAULT)).await, "good next");
-    cli.succeeds("restore all --name=before --replace=undone");
+    cli.succeeds("restore all --name=before --keyspace=default --replace=undone");
     assert_eq!(names(&client).await, "good later mistake");
 }
 
@@ -429,6 +432,25 @@ async fn an_import_needs_room_for_neither_history_nor_ended_leases_and_refuses_w
     cli.is_refused(&format!("{import} --keyspace=small"), "quota");
     cluster.client(0, "small").put("own", "").await.unwrap();
     assert_eq!(names(&cluster.client(0, "small")).await, "own");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_that_is_killed_in_its_switch_is_told_from_one_that_has_switched() {
+    let [source, target] = [(); 2].map(|()| Cluster::bootstrap(&Build::Current));
+    source.client(0, DEFAULT).put("one", "").await.unwrap();
+    let (cli, etcd) = (Cli::of(&target), source.client_address(0));
+    let import = format!("import {etcd} --clients-stopped");
+    cli.stop_at(&import, "/end", "KILL");
+    let said = run(&mut cli.command(&format!("migrate --from={etcd} --cancel"))).unwrap();
+    assert!(
+        said.contains("is cancelled") && !said.contains("may have switched"),
+        "{said}"
+    );
+    cli.stop_at(&import, "/end", "KILL");
+    cli.stop_at(&import, "/swap", "KILL");
+    cli.fails(&import, "its switch is complete");
+    target.wait_for_layout(1);
+    assert_eq!(names(&target.client(0, DEFAULT)).await, "one");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -106,20 +106,30 @@ fn default_has_declared_users_and_keeps_them_in_a_rollback() {
         json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "app"}, "stringData": {"password": password}}),
         object(&cluster, "ShardLayout", "main", &json!({"clusterRef": {"name": cluster.name}, "auth": auth})),
     ]);
-    let schedule = objects.iter().position(|one| one["kind"] == "RaftBackupSchedule").unwrap();
+    let schedule = objects
+        .iter()
+        .position(|one| one["kind"] == "RaftBackupSchedule")
+        .unwrap();
     let mut schedule = objects.remove(schedule);
     apply(&cluster, objects);
     cluster.wait_ready(3, CHANGE_LIMIT);
     let cluster = cluster.with_tls();
     cluster.wait_layout("main", 1);
-    let put = |key: &str| run(cluster.client().args(["put", key, "v", &format!("--user=app:{password}")]));
+    let put = |key: &str| {
+        run(cluster
+            .client()
+            .args(["put", key, "v", &format!("--user=app:{password}")]))
+    };
     insist("the user writes", || put("/app/good"));
     assert!(put("/other").unwrap_err().to_string().contains("permission denied"));
 
     schedule["spec"]["continuous"] = false.into();
     apply(&cluster, [schedule]);
     cluster.wait_object(SCHEDULE, "has a backup", |found| {
-        found["status"]["lastBackupAt"].as_str().map(drop).ok_or_else(|| found["status"].to_string())
+        found["status"]["lastBackupAt"]
+            .as_str()
+            .map(drop)
+            .ok_or_else(|| found["status"].to_string())
     });
     put("/app/mistake").unwrap();
     let mut restore = source(&s3);

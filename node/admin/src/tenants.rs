@@ -146,6 +146,9 @@ pub struct KeyspaceQuery {
     /// With `loading: true`: the UID of the tenant that is restored into the keyspace. `Conflict` if another tenant has it.
     #[serde(default)]
     pub uid: Option<String>,
+    /// With `loading: true`: a staged load follows. Only then is `default` closed, which nothing else would open again.
+    #[serde(default)]
+    pub staged: bool,
 }
 
 impl KeyspaceQuery {
@@ -154,7 +157,8 @@ impl KeyspaceQuery {
     pub fn path(&self, name: &str) -> String {
         let uid = self.uid.as_ref().map(|uid| format!("&uid={uid}")).unwrap_or_default();
         let path = crate::paths::KEYSPACE.replace("{name}", name);
-        format!("{path}?temporary={}{uid}", self.temporary)
+        let staged = if self.staged { "&staged=true" } else { "" };
+        format!("{path}?temporary={}{uid}{staged}", self.temporary)
     }
 }
 

@@ -20,7 +20,7 @@ use althing_admin::{
 };
 use althing_raft::ids::GroupId;
 use althing_raft::io::Role;
-use althing_shard::map::{KeyspaceId, MemberState, OperationId};
+use althing_shard::map::{FeatureLevel, KeyspaceId, MemberState, OperationId};
 use althing_shard::meta::tenants::{TenantChange, TenantMap, TenantRows};
 use althing_shard::meta::{KeyspaceSpec, MetaChange, MetaError, MetaState};
 use althing_shard::tenancy;
@@ -256,7 +256,8 @@ fn limits(asked: KeyspaceLimits) -> tenancy::KeyspaceLimits {
 #[utoipa::path(put, path = paths::KEYSPACE, request_body = KeyspaceRequest,
     params(("name" = String, Path, description = "name of the keyspace: small letters, digits and inner dashes"),
     ("temporary" = Option<bool>, Query, description = "a new keyspace exists only for a restore test"),
-    ("uid" = Option<String>, Query, description = "with loading: the UID of the tenant that is restored")), responses(
+    ("uid" = Option<String>, Query, description = "with loading: the UID of the tenant that is restored"),
+    ("staged" = Option<bool>, Query, description = "with loading: a staged load follows, which default needs")), responses(
     (status = 200, description = "wanted; the keyspace as it is now", body = KeyspaceStatus),
     (status = 400, description = "a value that makes no sense", body = Problem),
     (status = 409, description = "the partitioning cannot change, the name, port or UID is taken, the keyspace is being dropped, or it is to be loaded and has had keys", body = Problem),
@@ -276,6 +277,9 @@ pub(super) async fn put_keyspace(
         check_leads(&context)?;
         // A refusal after the shards have closed would leave them so.
         let present = context.present_map().await?;
+        if name == KeyspaceId::DEFAULT_NAME && !query.staged && present.tenants.level() >= FeatureLevel::CLOSED {
+            return Err(load::needs_stage(&name));
+        }
         context
             .tenants(&present)
             .put_keyspace(&name, &wanted, query.temporary, query.uid.as_deref())?;

@@ -100,6 +100,11 @@ async fn find_loading(context: &Context, name: &str) -> Result<KeyspaceId, ApiEr
     find_loaded_in_place(context.tenants(&shard_map), name)
 }
 
+pub(super) fn needs_stage(name: &str) -> ApiError {
+    let why = format!("keyspace {name:?} gets keys only by a staged load; use the CLI of this release");
+    refuse(ProblemReason::Conflict, why)
+}
+
 fn find_loaded_in_place(map: TenantMap<'_>, name: &str) -> Result<KeyspaceId, ApiError> {
     map.check_visible(name)?;
     match map.state().keyspace(name) {
@@ -108,10 +113,7 @@ fn find_loaded_in_place(map: TenantMap<'_>, name: &str) -> Result<KeyspaceId, Ap
             format!("there is no keyspace {name:?}"),
         )),
         Some((id, _)) if map.is_loaded_in_place(id) => Ok(id),
-        Some(_) => Err(refuse(
-            ProblemReason::Conflict,
-            format!("keyspace {name:?} gets keys only by a staged load; use the CLI of this release"),
-        )),
+        Some(_) => Err(needs_stage(name)),
     }
 }
 

@@ -36,12 +36,12 @@ mod trace;
 mod why;
 mod withdrawal;
 
-use crate::client::servers::DefaultKeyspace;
 use crate::clock::Clock;
 use crate::config::tls::AdminReads;
 use crate::join::Joiner;
 use crate::net::accept::Acceptor;
 use crate::platform::{RequestLayer, Scheduler, ShardMapCache};
+use crate::service::keyspace::DefaultKeyspace;
 use crate::service::keyspace_names::MetaKeyspaceNames;
 use crate::service::local_member::LocalMember;
 use crate::telemetry::Tracer;

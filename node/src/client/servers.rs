@@ -1,5 +1,6 @@
 //! Makes the servers of keyspaces, and keeps that of `default`, which serves before there is a shard map.
 
+use crate::service::keyspace::DefaultKeyspace;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::{KeyspaceObserver, RequestObserver};
 use althing_api::health::HealthSwitch;
@@ -37,9 +38,6 @@ impl ServerFactory {
         (keyspace, server)
     }
 }
-
-/// The keyspace that has the name `default` now.
-pub(crate) type DefaultKeyspace = watch::Receiver<Arc<dyn Keyspace>>;
 
 /// How `default` is served. A load gives it another keyspace and server.
 pub(crate) struct DefaultEndpoint {

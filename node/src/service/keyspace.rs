@@ -42,6 +42,9 @@ use std::time::Duration;
 const FORMATION_WAIT: Duration = Duration::from_secs(4);
 const FORMATION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+/// The keyspace that has the name `default` now.
+pub(crate) type DefaultKeyspace = tokio::sync::watch::Receiver<Arc<dyn Keyspace>>;
+
 /// One keyspace.
 pub(crate) struct RoutedKeyspace {
     id: KeyspaceId,

@@ -3,7 +3,7 @@
 //! Until the cluster has the user, this member serves no client of the default keyspace. So a new cluster is never open, not even one that
 //! takes the place of another whose volumes are lost.
 
-use crate::client::servers::DefaultKeyspace;
+use crate::service::keyspace::DefaultKeyspace;
 use crate::service::local_member::LocalMember;
 use althing_api::keyspace::Keyspace;
 use althing_api::{LoginSettings, PASSWORD_BYTES_MAX, RootUser};

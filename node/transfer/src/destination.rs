@@ -16,15 +16,20 @@ use tracing::warn;
 
 use crate::endpoints::Endpoints;
 use crate::error::TransferError;
+use crate::frontend::say_if_slow;
 use crate::resume_file::{ResumeFile, ResumedStage};
 use crate::stages::{KEEP_USERS, StageGuard, new_key, open_stage, swap_unsaved};
 
 pub(crate) const LIST_PAUSE: Duration = Duration::from_millis(250);
 
+pub(crate) async fn list_tenants(target: &AdminTarget) -> Result<TenantList, TransferError> {
+    Ok(say_if_slow(target.tenants(), "waits for the members' admin ports; check --admin").await?)
+}
+
 /// The tenants, for a load of one keyspace. It refuses `default` if the client ports lead to another.
 pub(crate) async fn tenants_for_one(endpoints: &Endpoints) -> Result<TenantList, TransferError> {
     let is_default = endpoints.keyspace == DEFAULT_KEYSPACE;
-    let list = endpoints.target()?.tenants().await?;
+    let list = list_tenants(&endpoints.target()?).await?;
     if is_default
         && list.tenants.len() > 1
         && let Some(id) = endpoints.answering_keyspace().await
@@ -135,6 +140,7 @@ pub(crate) struct Origin {
 pub(crate) struct Destination {
     pub(crate) stage: Rc<Stage>,
     pub(crate) notes: ResumeFile,
+    request: StageRequest,
 }
 
 impl Destination {
@@ -159,16 +165,31 @@ impl Destination {
                 }
             })?;
             if load.id == noted.id && load.phase == LoadPhase::Filling {
-                return Ok((Self { stage, notes }, place));
+                return Ok((
+                    Self {
+                        stage,
+                        notes,
+                        request: resumed,
+                    },
+                    place,
+                ));
             }
             notes.end()?;
             stage.cancel().await?;
         }
         let stage = stages.add(endpoints, origin.is_resumable)?;
         let id = open_stage(&stage, &request).await?.id;
-        notes.stage = Some(ResumedStage { key: request.key, id });
+        notes.stage = Some(ResumedStage {
+            key: request.key.clone(),
+            id,
+        });
         notes.fingerprint = Default::default();
-        Ok((Self { stage, notes }, None))
+        Ok((Self { stage, notes, request }, None))
+    }
+
+    /// Fails if the keyspace has got a key since the stage was opened, so that the swap would be refused.
+    pub(crate) async fn check_unused(&self) -> Result<(), TransferError> {
+        Ok(self.stage.open(&self.request).await.map(drop)?)
     }
 
     /// Lets the finished load serve. Returns the revision that it goes on from, and whom it serves with the users that it has kept.

@@ -346,6 +346,8 @@ impl<'a> Migration<'a> {
 
     async fn cancel(&self, source: &MigrationSource) -> Result<TransferReport, TransferError> {
         let before = self.target.migration().await?;
+        let replaced = before.load.as_ref().and(before.tenant.as_ref());
+        self.replaced.set(replaced.map(|tenant| tenant.keyspace_id));
         let load = before
             .load
             .filter(|load| load.order == self.request.order)

@@ -1,6 +1,6 @@
 //! Cancels the staged loads of a command that fails or is stopped.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -33,6 +33,8 @@ struct Entry {
 pub(crate) struct StageGuard<'a> {
     pub(crate) frontend: &'a dyn Frontend,
     entries: RefCell<BTreeMap<String, Entry>>,
+    /// Whether the command has closed the keyspaces that it loads.
+    pub(crate) has_closed: Cell<bool>,
 }
 
 /// A key that no other load has.
@@ -77,6 +79,7 @@ impl<'a> StageGuard<'a> {
         Self {
             frontend,
             entries: RefCell::default(),
+            has_closed: Cell::default(),
         }
     }
 
@@ -104,11 +107,12 @@ impl<'a> StageGuard<'a> {
             failure.kind = FailureKind::Refusal;
         }
         let ended = entries.iter().map(|(keyspace, entry)| entry.end(keyspace, may_resume));
-        join_all(ended)
-            .await
-            .iter()
-            .flatten()
-            .for_each(|outcome| failure.add_line(outcome));
+        let outcomes = join_all(ended).await;
+        if self.has_closed.get() {
+            failure.add_line("keyspaces that are not restored stay closed until this command has restored them; to give up, use a new cluster");
+        } else {
+            outcomes.iter().flatten().for_each(|outcome| failure.add_line(outcome));
+        }
         Err(failure)
     }
 

@@ -245,17 +245,6 @@ impl EtcdFence {
         }))
     }
 
-    /// Whether another command relies on it, so that it stays after [`Self::lift`].
-    ///
-    /// # Errors
-    /// If the etcd refuses.
-    pub async fn has_other_claim(&self) -> Result<bool, FenceError> {
-        if let Some(own) = self.record.alarm_member() {
-            return Ok(self.alarms().await?.iter().any(|member| *member != own));
-        }
-        Ok(self.unclaimed_writers().await?.len() < self.record.permissions.len())
-    }
-
     /// The commands by which a person lifts it. None if the etcd was fenced before.
     #[must_use]
     pub fn undo_commands(&self) -> Vec<String> {

@@ -111,6 +111,7 @@ impl AdminTarget {
     pub async fn close(&self, layout: KeyspaceRequest, uid: Option<String>) -> Result<KeyspaceStatus, BackupError> {
         let query = KeyspaceQuery {
             uid,
+            staged: true,
             ..KeyspaceQuery::default()
         };
         let request = KeyspaceRequest {

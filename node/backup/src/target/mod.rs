@@ -13,19 +13,16 @@ use async_trait::async_trait;
 /// A keyspace that is loaded and serves no clients until that has ended. Each call may be repeated.
 #[async_trait]
 pub trait Target: Send + Sync {
-    /// Makes the keyspace, or closes one that never had a key.
-    async fn begin(&self) -> Result<(), BackupError>;
-
     /// Loads a batch; it is on a majority's disks when this returns. Larger ones than [`BATCH_BYTES`](crate::BATCH_BYTES)
     /// are divided by the caller ([`LoadBatch::split`]).
     async fn load(&self, batch: &LoadBatch) -> Result<(), BackupError>;
 
     /// Gives the keyspace these users, beside those that its clients log in as already. Returns whether clients will have to
-    /// log in. Call this before [`Target::finish`], so that no client gets in without a login.
+    /// log in.
     async fn users(&self, users: &Users) -> Result<bool, BackupError>;
 
-    /// Has the keyspace go on from `revision`, and serve. Revisions before `compacted` count as compacted.
-    async fn finish(&self, revision: Revision, compacted: Revision) -> Result<(), BackupError>;
+    /// Ends its keys at `revision`, and revokes the `ended` leases, which have none. Revisions before `compacted` count as compacted.
+    async fn finish(&self, revision: Revision, compacted: Revision, ended: &[LeaseId]) -> Result<(), BackupError>;
 
     /// After how many bytes of changes it is to be compacted; `None`: it cannot be.
     fn compaction_bytes(&self) -> Option<u64> {
@@ -37,17 +34,7 @@ pub trait Target: Send + Sync {
         Ok(())
     }
 
-    /// As [`Target::finish`]. A target that can revoke leases first revokes these, which have no keys.
-    async fn finish_without(
-        &self,
-        revision: Revision,
-        compacted: Revision,
-        _ended: &[LeaseId],
-    ) -> Result<(), BackupError> {
-        self.finish(revision, compacted).await
-    }
-
-    /// After [`Target::finish`], a target that does not serve yet checks that it has exactly these keys.
+    /// After [`Target::finish`]: checks that it has exactly these keys.
     async fn verify(&self, _expected: Checksum) -> Result<(), BackupError> {
         Ok(())
     }
@@ -59,10 +46,6 @@ pub struct Nowhere;
 
 #[async_trait]
 impl Target for Nowhere {
-    async fn begin(&self) -> Result<(), BackupError> {
-        Ok(())
-    }
-
     async fn load(&self, _batch: &LoadBatch) -> Result<(), BackupError> {
         Ok(())
     }
@@ -71,7 +54,7 @@ impl Target for Nowhere {
         Ok(false)
     }
 
-    async fn finish(&self, _revision: Revision, _compacted: Revision) -> Result<(), BackupError> {
+    async fn finish(&self, _revision: Revision, _compacted: Revision, _ended: &[LeaseId]) -> Result<(), BackupError> {
         Ok(())
     }
 }

@@ -162,7 +162,7 @@ impl Stage {
         let mut newest = Revision(0);
         self.for_each_row(|row| newest = newest.max(row.mod_revision)).await?;
         let revision = revision_after(newest, since_1970);
-        self.finish(revision, revision).await
+        self.finish(revision, revision, &[]).await
     }
 
     async fn for_each_row(&self, mut visit: impl FnMut(&Row) + Send) -> Result<(), BackupError> {
@@ -259,12 +259,6 @@ impl Stage {
 
 #[async_trait]
 impl Target for Stage {
-    async fn begin(&self) -> Result<(), BackupError> {
-        self.status()
-            .map(drop)
-            .ok_or_else(|| self.target.failed("its stage is not open"))
-    }
-
     async fn load(&self, batch: &LoadBatch) -> Result<(), BackupError> {
         self.post(paths::ROWS, batch.encode()).await.map(drop)
     }
@@ -272,10 +266,6 @@ impl Target for Stage {
     async fn users(&self, users: &Users) -> Result<bool, BackupError> {
         self.state().users = users.clone();
         self.add_users(users).await
-    }
-
-    async fn finish(&self, revision: Revision, compacted: Revision) -> Result<(), BackupError> {
-        self.finish_without(revision, compacted, &[]).await
     }
 
     fn compaction_bytes(&self) -> Option<u64> {
@@ -287,12 +277,7 @@ impl Target for Stage {
         self.advance(staging::COMPACT_PATH, json(&request)).await.map(drop)
     }
 
-    async fn finish_without(
-        &self,
-        revision: Revision,
-        compacted: Revision,
-        ended: &[LeaseId],
-    ) -> Result<(), BackupError> {
+    async fn finish(&self, revision: Revision, compacted: Revision, ended: &[LeaseId]) -> Result<(), BackupError> {
         let mut request = EndRequest {
             revision: revision.0,
             compacted: compacted.0,

@@ -121,7 +121,6 @@ impl<'a> Import<'a> {
                 why: format!("the import began with cluster {}; go on with that one", place.cluster),
             });
         }
-        target.begin().await?;
         let changes = source.changes(Revision(place.through)).await?;
         let mut import = Self {
             source,
@@ -336,9 +335,7 @@ impl<'a> Import<'a> {
         };
         // While keys were read, changes came beside them. From here on all are there, in their order.
         let compacted = Revision(self.place.read_at).min(revision);
-        self.target
-            .finish_without(revision, compacted, &Vec::from_iter(ended))
-            .await?;
+        self.target.finish(revision, compacted, &Vec::from_iter(ended)).await?;
         Ok(Imported {
             revision,
             progress: self.progress,
@@ -413,7 +410,7 @@ impl<'a> Import<'a> {
     }
 }
 
-/// Loads a snapshot file of etcd, without its history. After an interruption, the same file is loaded again.
+/// Loads a snapshot file of etcd, without its history.
 ///
 /// # Errors
 /// If the file is damaged, or the target refuses.
@@ -422,7 +419,6 @@ pub async fn snapshot<F: Read + Seek>(
     target: &dyn Target,
     report: Report<'_>,
 ) -> Result<Imported, BackupError> {
-    target.begin().await?;
     let users = file.users().clone();
     let clients = load_users(target, Some(&users)).await?;
     let mut progress = Progress::default();
@@ -440,19 +436,15 @@ pub async fn snapshot<F: Read + Seek>(
     file.rewind()?;
     for number in 0..batches {
         let batch = file.next_batch()?.unwrap_or_default();
-        // A watch may begin at the last revision. And a target that cannot be compacted is loaded in place, where an
-        // interrupted run of an earlier release may have left deleted keys.
-        let is_needed = |change: &&Change| {
-            matches!(change, Change::Delete { .. })
-                && (change.revision() == revision || target.compaction_bytes().is_none())
-        };
+        // A watch may begin at the last revision.
+        let is_needed = |change: &&Change| matches!(change, Change::Delete { .. }) && change.revision() == revision;
         let deletions = Vec::from_iter(batch.changes.iter().filter(is_needed).cloned());
         let mut batch = survivors.of_changes(number, batch);
         batch.changes.splice(..0, deletions);
         load(target, batch, &mut progress).await?;
         report(progress);
     }
-    target.finish(revision, revision).await?;
+    target.finish(revision, revision, &[]).await?;
     target.verify(survivors.checksum).await?;
     Ok(Imported {
         revision,

@@ -309,7 +309,7 @@ impl Restore<'_> {
                 if asked != Revision(place.through) {
                     return Err(BackupError::NoBackup {
                         what: format!(
-                            "revision {0} is partly loaded, and cannot become revision {asked}; go on with --revision {0}",
+                            "revision {0} is partly loaded, and cannot become revision {asked}; begin anew with --revision {asked}",
                             place.through
                         ),
                     });
@@ -351,7 +351,6 @@ impl Restore<'_> {
             None
         };
         let surviving = survivors.as_ref().map(Survivors::batches).unwrap_or_default();
-        target.begin().await?;
         let clients = load_users(target, users.as_ref()).await?;
         note(last);
         let mut progress = Progress::default();
@@ -391,7 +390,7 @@ impl Restore<'_> {
         let now = options.now.or_else(|| SystemTime::UNIX_EPOCH.elapsed().ok());
         let revision = revision_after(newest, now.unwrap_or_default());
         // Everything older counts as compacted, so that each watch and each cache notices that time has jumped.
-        target.finish(revision, revision).await?;
+        target.finish(revision, revision, &[]).await?;
         if let Some(survivors) = survivors {
             target.verify(survivors.checksum).await?;
         }

@@ -298,10 +298,6 @@ impl Loaded {
 
 #[async_trait]
 impl Target for Loaded {
-    async fn begin(&self) -> Result<(), BackupError> {
-        Ok(())
-    }
-
     async fn load(&self, batch: &LoadBatch) -> Result<(), BackupError> {
         if let Some(left) = &mut *self.patience.lock() {
             *left = left.checked_sub(1).ok_or_else(|| BackupError::Load {
@@ -331,7 +327,7 @@ impl Target for Loaded {
         Ok(has_root(&self.users.lock()))
     }
 
-    async fn finish(&self, revision: Revision, compacted: Revision) -> Result<(), BackupError> {
+    async fn finish(&self, revision: Revision, compacted: Revision, _ended: &[LeaseId]) -> Result<(), BackupError> {
         *self.finished.lock() = Some((revision, compacted));
         Ok(())
     }

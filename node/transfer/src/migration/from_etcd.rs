@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use althing_admin::KeyspaceRequest;
-use althing_admin::migration::{MigrationProgress, PreparationAction};
+use althing_admin::migration::{MigrationProgress, MigrationState, PreparationAction};
 use althing_admin::staging::StageRequest;
 use althing_admin::tenants::{OrderState, TenantPhase};
 use althing_admin::transfer::TransferReport;
@@ -66,18 +66,23 @@ impl Migration<'_> {
         Ok(())
     }
 
+    /// Fails if a load has filled the keyspace. A run that was killed just after its swap could not say so.
+    pub(super) fn check_unloaded(&self, state: &MigrationState) -> Result<(), TransferError> {
+        let serves = state.tenant.iter().any(|tenant| tenant.phase == TenantPhase::Live);
+        if !serves || state.loaded_revision == 0 {
+            return Ok(());
+        }
+        Err(TransferError::new(format!(
+            "{} has had keys: it serves those that were loaded up to revision {}\n  \
+             if an earlier run of this command has loaded them, its switch is complete; otherwise name a new keyspace",
+            self.endpoints.keyspace, state.loaded_revision
+        )))
+    }
+
     pub(super) async fn move_from_etcd(&self, from: &EtcdOptions) -> Result<TransferReport, TransferError> {
         let (keyspace, state) = (&self.endpoints.keyspace, self.target.migration().await?);
-        let serves = state
-            .tenant
-            .as_ref()
-            .is_some_and(|tenant| tenant.phase == TenantPhase::Live);
-        if serves && state.loaded_revision > 0 && !self.is_in(&state, OrderState::Done) {
-            return Err(TransferError::new(format!(
-                "{keyspace} has had keys: it serves those that were loaded up to revision {}\n  \
-                 if an earlier run of this migration has loaded them, it is complete; otherwise name a new keyspace",
-                state.loaded_revision
-            )));
+        if !self.is_in(&state, OrderState::Done) {
+            self.check_unloaded(&state)?;
         }
         // An order is tried until its mistakes are corrected, and no client may write meanwhile.
         if self.request.order.is_some() && !self.is_in(&state, OrderState::Done) {

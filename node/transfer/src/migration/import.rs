@@ -66,7 +66,9 @@ impl Migration<'_> {
         let source = etcd.connect(etcd.addresses.clone()).await?;
         let first = say_if_slow(source.preflight(), SILENT_ETCD).await?;
         self.replaced.set(list.named(keyspace).map(|tenant| tenant.keyspace_id));
-        if let Some(left) = self.target.migration().await?.load.filter(|load| load.note.is_some()) {
+        let state = self.target.migration().await?;
+        self.check_unloaded(&state)?;
+        if let Some(left) = state.load.filter(|load| load.note.is_some()) {
             self.settle(from, Some(left.id)).await?;
             info!("has undone an interrupted switch, with its fence, and begins anew");
         }
@@ -111,6 +113,7 @@ impl Migration<'_> {
                     .await
                     .refute_stop()?;
             }
+            destination.check_unused().await?;
             stages.disown(keyspace);
             self.load.set(Some(load));
             self.stop_etcd(&examination, &first.cluster, load, &mut work).await?;

@@ -20,7 +20,7 @@ use tracing::info;
 
 use super::{RestoreRun, folders};
 use crate::backup::total;
-use crate::destination::check_default_replaceable;
+use crate::destination::{check_default_replaceable, list_tenants};
 use crate::endpoints::Endpoints;
 use crate::error::TransferError;
 
@@ -231,7 +231,7 @@ pub(super) async fn restore(
         key,
         stages,
     } = *run;
-    let tenants = check_default_replaceable(endpoints, endpoints.target()?.tenants().await?).await?;
+    let tenants = check_default_replaceable(endpoints, list_tenants(&endpoints.target()?).await?).await?;
     let (url, own) = (&request.location.url, &tenants.cluster);
     let history = history(storage, url, (request.history.as_deref(), Some(own)), time_of(point)).await?;
     let cluster = history.cluster.as_str();
@@ -243,6 +243,7 @@ pub(super) async fn restore(
             .ok()
             .and_then(|(folder, _)| folders::restored_uid(folder, cluster, &tenants, &load.endpoints.keyspace));
         load.endpoints.target()?.close(load.layout.clone(), uid).await?;
+        stages.has_closed.set(true);
         Ok(())
     };
     let loads = close_pending(list, close).await?;
@@ -274,6 +275,8 @@ pub(super) async fn restore(
         }
     }
     failures.sort();
+    // Each failure says what has become of its keyspace.
+    stages.has_closed.set(false);
     let mut names: BTreeSet<&String> = history.index.keyspaces.keys().collect();
     names.extend(loads.iter().map(|load| &load.endpoints.keyspace));
     for name in storage

@@ -23,7 +23,7 @@ use tracing::{info, warn};
 
 use super::{RestoreRun, folders, report};
 use crate::backup::{now, warn_of_lost_keys};
-use crate::destination::{LIST_PAUSE, check_default_replaceable, check_login, stage_request};
+use crate::destination::{LIST_PAUSE, check_default_replaceable, check_login, list_tenants, stage_request};
 use crate::endpoints::Endpoints;
 use crate::error::TransferError;
 use crate::stages::{FREEZES_MAX, not_swapped, open_stage, swap_unsaved};
@@ -165,7 +165,7 @@ pub(super) async fn roll_back(
 async fn settled_tenants(target: &AdminTarget) -> Result<TenantList, TransferError> {
     let began = Instant::now();
     loop {
-        let list = target.tenants().await?;
+        let list = list_tenants(target).await?;
         let phase = list.named(&target.keyspace).map(|tenant| tenant.phase);
         if !matches!(phase, Some(TenantPhase::Creating | TenantPhase::Dropping)) {
             return Ok(list);

@@ -92,9 +92,7 @@ async fn a_restore_that_a_damaged_segment_has_stopped_names_a_way_to_an_earlier_
 
     let (earlier, place) = (Point::Revision(Revision(5)), noted.lock().clone());
     let refused = restore.plainly(earlier, place, &target).await.unwrap_err().to_string();
-    for way in ["--name orders --keyspace NEW --revision 5", "a new cluster"] {
-        assert!(refused.contains(way), "{refused}");
-    }
+    assert!(refused.contains("begin anew with --revision 5"), "{refused}");
     assert_eq!(restored(&etcd, &storage, earlier).await, Ok(Revision(5)));
 }
 

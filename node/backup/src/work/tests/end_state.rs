@@ -13,10 +13,6 @@ struct Staged {
 
 #[async_trait]
 impl Target for Staged {
-    async fn begin(&self) -> Result<(), BackupError> {
-        Ok(())
-    }
-
     async fn load(&self, batch: &LoadBatch) -> Result<(), BackupError> {
         self.loaded.load(batch).await?;
         self.history.lock().extend(batch.changes.iter().map(Change::revision));
@@ -27,8 +23,8 @@ impl Target for Staged {
         self.loaded.users(users).await
     }
 
-    async fn finish(&self, revision: Revision, compacted: Revision) -> Result<(), BackupError> {
-        self.loaded.finish(revision, compacted).await
+    async fn finish(&self, revision: Revision, compacted: Revision, ended: &[LeaseId]) -> Result<(), BackupError> {
+        self.loaded.finish(revision, compacted, ended).await
     }
 
     fn compaction_bytes(&self) -> Option<u64> {
