@@ -33,10 +33,14 @@ pub(super) async fn settle_freeze(
 ) -> Result<NextTurn, Error> {
     let (keyspace, to) = (&left.keyspace, &left.to_name);
     // This may take long, and the target's state must be fresh.
-    let rival = match find_restore(context, raw).await? {
-        None => find_rival(context, raw, &left.uid).await?,
-        restore => restore,
-    };
+    let mut rival = find_restore(context, raw).await?;
+    if rival.is_none() {
+        rival = find_rival(context, raw, &left.uid).await?;
+    }
+    // One that ends meanwhile is seen before the clusters are asked, and one that is ordered meanwhile only afterwards.
+    if rival.is_none() {
+        rival = find_restore(context, raw).await?;
+    }
     let target = MigrationCluster::observe(context, &namespace_of(raw), to, keyspace).await?;
     let step = target
         .state
