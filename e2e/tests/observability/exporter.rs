@@ -99,6 +99,9 @@ fn page(id: usize, metrics: &[Metric], scrape: u64) -> String {
             "althing_migration_copied_bytes" | "althing_migration_lag_revisions" => {
                 vec![(format!("{CLUSTER},migration=\"blue\",phase=\"Following\""), None)]
             }
+            "althing_raft_leader" => ["0", "1"]
+                .map(|shard| (plain.replacen(r#""1""#, &format!("{shard:?}"), 1), None))
+                .into(),
             "althing_backup_failing" => backups(0),
             "althing_backup_newest_timestamp_seconds" => backups(1_700_000_000),
             _ => vec![(plain.clone(), None)],

@@ -371,10 +371,11 @@ async fn take<K: Run>(
             }
             None => Ok(()),
         },
-        RunStep::Close(request) if wanted.work == Work::RestoreTest => {
+        RunStep::Close(request) => {
             let query = KeyspaceQuery {
-                temporary: true,
-                ..KeyspaceQuery::default()
+                temporary: wanted.work == Work::RestoreTest,
+                staged: true,
+                uid: None,
             };
             let (admin, path) = (world.admin.at(leader()?), query.path(&wanted.keyspace));
             admin
@@ -382,12 +383,6 @@ async fn take<K: Run>(
                 .await
                 .map(drop)
         }
-        RunStep::Close(request) => world
-            .admin
-            .at(leader()?)
-            .put_keyspace(&wanted.keyspace, request)
-            .await
-            .map(drop),
         RunStep::Drop => world.admin.at(leader()?).drop_keyspace(&wanted.keyspace).await,
         RunStep::Stop => {
             stop(context, raw).await?;

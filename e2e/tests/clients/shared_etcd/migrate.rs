@@ -293,7 +293,7 @@ pub(super) fn a_cancellation_leaves_the_fence_of_another_migration(family: &str)
         run(&mut migrate("killed", "--cancel")).unwrap();
         assert!(put().is_err(), "case {number}");
         let repeated = run(&mut migrate("complete", "--fence")).unwrap_err().to_string();
-        assert!(repeated.contains("it is complete"), "{repeated}");
+        assert!(repeated.contains("its switch is complete"), "{repeated}");
 
         lift_by_hand();
         kill_in_switch("alone");

@@ -24,9 +24,9 @@ type Verify = Box<dyn Fn(&[u8], &[u8]) -> bool + Send + Sync>;
 type Section = (SectionKind, Vec<u8>);
 
 /// The tag of a certificate's version, which those of version 1 do not have.
-const VERSION: u32 = 0;
+const VERSION_TAG: u32 = 0;
 /// The tag of the public key in an EC private key.
-const PUBLIC_KEY: u32 = 1;
+const PUBLIC_KEY_TAG: u32 = 1;
 
 pub(super) struct Key {
     /// `None`: there is a public key only.
@@ -146,7 +146,7 @@ fn is_field(field: AnyRef<'_>, number: u32) -> bool {
 /// The `SubjectPublicKeyInfo` of a certificate (RFC 5280, 4.1). As in etcd, neither its signature nor its dates matter.
 fn info_of_certificate(certificate: AnyRef<'_>) -> Option<AnyRef<'_>> {
     let fields = elements(*elements(certificate)?.first()?)?;
-    let has_version = is_field(*fields.first()?, VERSION);
+    let has_version = is_field(*fields.first()?, VERSION_TAG);
     // Behind serial number, signature, issuer, validity and subject.
     fields.into_iter().nth(5 + usize::from(has_version))
 }
@@ -177,7 +177,7 @@ fn ecdsa_pair((kind, der): Section, algorithm: &'static EcdsaSigningAlgorithm) -
     let read = if kind == SectionKind::EcPrivateKey {
         // RFC 5915. ring reads such a key only inside of PKCS#8.
         let fields = elements(AnyRef::from_der(&der).ok()?)?;
-        let public = fields.iter().find(|field| is_field(**field, PUBLIC_KEY))?;
+        let public = fields.iter().find(|field| is_field(**field, PUBLIC_KEY_TAG))?;
         let public = BitStringRef::from_der(public.value()).ok()?;
         EcdsaKeyPair::from_private_key_and_public_key(algorithm, fields.get(1)?.value(), public.raw_bytes(), &random)
     } else {
