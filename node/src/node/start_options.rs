@@ -3,14 +3,18 @@
 use super::{NodeError, outdated_peer_url};
 use crate::config::Config;
 use crate::config::listen_address::ListenAddress;
+use crate::config::tls::scheme;
 use crate::formation::FormationRules;
+use crate::service::local_member::LocalMember;
 use crate::storage;
 use crate::storage::identity::Identity;
 use crate::storage::volume::Volume;
 use crate::storage::{etcd_guard, forced_recovery};
+use crate::transport::Transport;
 use althing_raft::entry::{ConfigStep, Payload};
 use althing_raft::ids::{GroupId, MemberId};
 use althing_routing::replicas::member_info::MemberInfo;
+use std::sync::Arc;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StartOptions {
@@ -37,6 +41,16 @@ pub(crate) struct StartOptions {
 }
 
 impl StartOptions {
+    pub(super) fn apply_to(&self, member: &mut LocalMember, transport: &Arc<Transport>) {
+        member.reconfiguration_check = self.checks_reconfiguration.then(|| Arc::clone(transport));
+        if self.calls_in_plain_text {
+            member.peer_scheme = scheme(false);
+        }
+        member.has_etcd_certificates = self.replaces_etcd;
+        member.certificates_log_in = !self.ignores_certificate_users;
+        member.takeover.set_pending(self.awaits_takeover);
+    }
+
     pub(super) fn open_volume(&self, config: &mut Config) -> Result<(Identity, Volume), NodeError> {
         let dir = &config.data_dir;
         // A member that an earlier release has started beside etcd's data goes on.
