@@ -91,7 +91,7 @@ sections:
       TenantNotFound: The tenant of `spec.tenantUID` does not exist, and no empty one is created.
       TenantDiffers: Another tenant has the keyspace's name, or one that was given to other Secrets. The layout neither changes nor deletes it.
       RevocationPending: A running member has not confirmed the removal of a client CA, or of the cluster's clients.
-      UpgradePending: A revocation without a Service waits until all members run 0.2.
+      UpgradePending: A revocation without a Service, or a restore of `default`, waits until all members run 0.2.
       QuotaExceeded: The keyspace refuses puts. It is at its quota, or at its share of a member's memory.
       TooFewMembers: "`spec.replicas` exceeds the number of members."
       KeyspaceTaken PortTaken: An older layout has this keyspace, or port. When that layout is gone, only `spec.tenantUID` adopts its tenant.

@@ -46,6 +46,25 @@ fn follow(build: &Build, target: &Cluster, line: &str) -> (Running, impl Fn() ->
     (running, said)
 }
 
+fn await_level(cluster: &Cluster) {
+    let level = || cluster.call_leader("GET", "/v1/tenants", &json!(null))["level"].take();
+    wait_until("the level rises", TIMEOUT, || {
+        Some(()).filter(|()| level() == 8).ok_or_else(String::new)
+    })
+    .unwrap();
+}
+
+#[test]
+#[ignore = "needs the git history, from which it builds a release"]
+fn long_a_closed_default_that_nobody_loads_does_not_hold_the_level() {
+    let mut cluster = Cluster::bootstrap(&Build::Release(LATEST_RELEASE.to_owned()));
+    cluster.wait_for_layout(1);
+    cluster.put_keyspace(DEFAULT, &json!({"shards": 1, "loading": true}));
+    cluster.restart(0, &Build::Current);
+    await_level(&cluster);
+    assert_eq!(cluster.get(0, "/v1/layout")["keyspaces"][0]["loading"], true);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the git history, from which it builds a release"]
 async fn long_a_move_and_a_load_in_place_go_on_through_the_upgrade_of_both_clusters() {
@@ -79,13 +98,6 @@ async fn long_a_move_and_a_load_in_place_go_on_through_the_upgrade_of_both_clust
         source.client(member, "blue").write_round(member as i64 + 1).await;
     }
     assert_sound(workload);
-    let await_level = |cluster: &Cluster| {
-        let level = || cluster.call_leader("GET", "/v1/tenants", &json!(null))["level"].take();
-        wait_until("the level rises", TIMEOUT, || {
-            Some(()).filter(|()| level() == 8).ok_or_else(String::new)
-        })
-        .unwrap();
-    };
     await_level(&source);
     assert_eq!(target.call_leader("GET", "/v1/tenants", &json!(null))["level"], 0);
 

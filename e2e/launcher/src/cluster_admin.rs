@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::http;
 
 /// For unoptimised members on a busy machine.
-const LIMIT: Duration = Duration::from_secs(120);
+const LIMIT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(20);
 
 /// Takes what [`http::call`] does.

@@ -90,6 +90,15 @@ fn wait_endpoints(cluster: &Cluster<'_>, layout: &str, count: usize) -> BTreeSet
     )
 }
 
+fn wait_for_backup(cluster: &Cluster<'_>) {
+    cluster.wait_object(SCHEDULE, "has a backup", |found| {
+        found["status"]["lastBackupAt"]
+            .as_str()
+            .map(drop)
+            .ok_or_else(|| found["status"].to_string())
+    });
+}
+
 #[test]
 #[ignore = "needs the bed: cargo xtask e2e"]
 fn default_has_declared_users_and_keeps_them_in_a_rollback() {
@@ -125,12 +134,7 @@ fn default_has_declared_users_and_keeps_them_in_a_rollback() {
 
     schedule["spec"]["continuous"] = false.into();
     apply(&cluster, [schedule]);
-    cluster.wait_object(SCHEDULE, "has a backup", |found| {
-        found["status"]["lastBackupAt"]
-            .as_str()
-            .map(drop)
-            .ok_or_else(|| found["status"].to_string())
-    });
+    wait_for_backup(&cluster);
     put("/app/mistake").unwrap();
     let mut restore = source(&s3);
     restore["clusterRef"] = json!({"name": cluster.name});
@@ -375,12 +379,7 @@ fn long_of_two_hundred_tenants_one_is_rolled_back_while_its_neighbour_serves() {
     schedule["spec"]["cron"] = Value::Null;
     schedule["spec"]["timeZone"] = Value::Null;
     apply(&cluster, [schedule]);
-    cluster.wait_object(SCHEDULE, "has a backup", |found| {
-        found["status"]["lastBackupAt"]
-            .as_str()
-            .map(drop)
-            .ok_or_else(|| found["status"].to_string())
-    });
+    wait_for_backup(&cluster);
     blue.write("mistake");
     let (writes, errors) = while_writing(&green, || {
         let mut restore = source(&s3);

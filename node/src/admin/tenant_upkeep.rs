@@ -1,5 +1,5 @@
-//! What the leader of the meta group does for tenants unasked: it ends freezes and loads whose loader has died or that do not fit, and
-//! finishes deletions.
+//! What the leader of the meta group does for tenants unasked: it ends freezes and loads whose loader has died or that do not fit,
+//! finishes deletions, and raises the cluster's level.
 
 use super::Context;
 use super::error::ApiError;
@@ -10,8 +10,8 @@ use crate::clock::wall_seconds;
 use althing_admin::migration;
 use althing_admin::staging::{EXPIRY_SECONDS, FREEZE_SECONDS_MAX, RENEW_SECONDS};
 use althing_raft::ids::Now;
-use althing_shard::map::KeyspaceId;
-use althing_shard::meta::tenants::{DepartureRecord, TenantChange, TenantMap};
+use althing_shard::map::{FeatureLevel, KeyspaceId};
+use althing_shard::meta::tenants::{DepartureRecord, InPlaceProgress, TenantChange, TenantMap};
 use futures::StreamExt;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,6 +55,7 @@ pub(crate) async fn run(context: Context) {
         expire_loads(&context),
         close_departures_in_doubt(&context),
         finish_deletions(&context),
+        raise_level(&context),
         super::host_names::close_when_unused(&context)
     );
 }
@@ -156,6 +157,23 @@ async fn expire_loads(context: &Context) {
                     tracing::warn!(load = id.0, "the freeze of a load has expired");
                 }
             }
+        }
+    }
+}
+
+async fn raise_level(context: &Context) {
+    let (mut load, expiry) = (InPlaceProgress::default(), Duration::from_secs(EXPIRY_SECONDS));
+    while context.shard_maps.current().tenants.level() < FeatureLevel::CURRENT {
+        tokio::time::sleep(INTERVAL).await;
+        if check_leads(context).is_err() {
+            load = InPlaceProgress::default();
+            continue;
+        }
+        let rows = context
+            .tenants(&context.shard_maps.current())
+            .in_place_rows(&context.scheduler.seen());
+        if !load.holds_level(rows, context.clock.now(), expiry) {
+            update(context, &|map| map.raise_level()).await;
         }
     }
 }

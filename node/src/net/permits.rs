@@ -1,4 +1,4 @@
-//! ConnectionPermits for connections, of which the quietest gives way: so connections that say nothing keep no others out.
+//! Permits for connections, of which the quietest gives way: so connections that say nothing keep no others out.
 
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-/// So many places for connections.
+/// So many permits for connections.
 #[derive(Debug)]
 pub(crate) struct ConnectionPermits {
     free: Arc<Semaphore>,

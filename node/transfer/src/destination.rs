@@ -6,7 +6,7 @@ use std::time::Duration;
 use althing_admin::DEFAULT_KEYSPACE;
 use althing_admin::load::OPEN_KEYSPACE;
 use althing_admin::staging::{LoadPhase, StageRequest};
-use althing_admin::tenants::{TenantList, TenantPhase};
+use althing_admin::tenants::TenantList;
 use althing_backup::target::admin::AdminTarget;
 use althing_backup::target::stage::Stage;
 use althing_backup::work::Clients;
@@ -44,9 +44,8 @@ pub(crate) async fn tenants_for_one(endpoints: &Endpoints) -> Result<TenantList,
         )));
     }
     if is_default {
-        return check_default_replaceable(endpoints, list).await;
-    }
-    if list.named(&endpoints.keyspace).is_none() {
+        check_default_replaceable(&list)?;
+    } else if list.named(&endpoints.keyspace).is_none() {
         warn!(
             "there is no keyspace {} yet; a load that succeeds creates it",
             endpoints.keyspace
@@ -55,33 +54,14 @@ pub(crate) async fn tenants_for_one(endpoints: &Endpoints) -> Result<TenantList,
     Ok(list)
 }
 
-/// Refuses a load of `default` while members run a release that cannot replace it. Returns the tenants as they are then.
-pub(crate) async fn check_default_replaceable(
-    endpoints: &Endpoints,
-    list: TenantList,
-) -> Result<TenantList, TransferError> {
+/// Refuses a load of `default` below the level at which members can replace it.
+pub(crate) fn check_default_replaceable(list: &TenantList) -> Result<(), TransferError> {
     if list.is_closed_by_default() {
-        return Ok(list);
-    }
-    let endpoints = endpoints.of_keyspace(DEFAULT_KEYSPACE);
-    // The level does not rise while `default` waits for its keys, unless a load is staged for it.
-    if list
-        .named(DEFAULT_KEYSPACE)
-        .is_some_and(|default| default.phase == TenantPhase::Loading)
-    {
-        let stage = Stage::new(endpoints.target()?);
-        match open_stage(&stage, &stage_request(&list, DEFAULT_KEYSPACE, None)?).await {
-            Ok(_) => {
-                stage.cancel().await?;
-                return Ok(endpoints.target()?.tenants().await?);
-            }
-            Err(_) if stage.is_refused() => {}
-            Err(error) => return Err(error.into()),
-        }
+        return Ok(());
     }
     Err(TransferError::refusal(
-        "the keyspace default is loaded only once all members run 0.2.0 or later; nothing was changed\n  \
-         finish the upgrade, or create the cluster with that version",
+        "the keyspace default is loaded only once all members run 0.2.0 or later, and a load that 0.1.1 has begun has ended or \
+         been idle for 10 minutes; nothing was changed\n  finish the upgrade, or create the cluster with that version",
     ))
 }
 
@@ -189,7 +169,7 @@ impl Destination {
 
     /// Fails if the keyspace has got a key since the stage was opened, so that the swap would be refused.
     pub(crate) async fn check_unused(&self) -> Result<(), TransferError> {
-        Ok(self.stage.open(&self.request).await.map(drop)?)
+        Ok(self.stage.check_unused(&self.request).await?)
     }
 
     /// Lets the finished load serve. Returns the revision that it goes on from, and whom it serves with the users that it has kept.

@@ -59,6 +59,7 @@ fn observed(job: JobSeen, layout: ObservedMap) -> RunObserved {
         ahead: None,
         finalizer: Finalizer::Absent,
         free_bytes: None,
+        awaits_upgrade: false,
     }
 }
 
@@ -81,6 +82,28 @@ fn word(plan: &RunPlan) -> String {
         }
         (None, state) => state.word().to_owned(),
     }
+}
+
+#[test]
+fn a_restore_of_default_keeps_it_closed_and_starts_no_job_before_the_upgrade() {
+    let with = |name, loading, awaits_upgrade| {
+        let keyspaces = ["default", "blue"].map(|name| KeyspaceStatus {
+            loading,
+            ..keyspace(name)
+        });
+        let observed = RunObserved {
+            awaits_upgrade,
+            ..observed(JobSeen::Absent, map(keyspaces.into()))
+        };
+        planned(Work::Restore, name, &observed)
+    };
+    assert!(matches!(
+        with("default", false, true).step,
+        Some(run::RunStep::Close(_))
+    ));
+    assert_eq!(word(&with("default", true, true)), "UpgradePending (stuck)");
+    assert_eq!(word(&with("default", true, false)), "StartJob");
+    assert_eq!(word(&with("blue", true, true)), "StartJob");
 }
 
 #[test]

@@ -99,6 +99,7 @@ pub(super) async fn observe<K: Run>(context: &Context, raw: &K, wanted: &Wanted)
             ahead: ahead(&restores, raw, wanted),
             finalizer: raw.finalizer(),
             free_bytes,
+            awaits_upgrade: tenants.as_ref().is_some_and(|list| !list.is_closed_by_default()),
         },
         tenants,
         predates_restore: cluster

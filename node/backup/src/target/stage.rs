@@ -136,6 +136,17 @@ impl Stage {
         Ok(load)
     }
 
+    /// Asks whether the members would still open it by this request.
+    ///
+    /// # Errors
+    /// If it is gone, or the keyspace has got a key.
+    pub async fn check_unused(&self, request: &StageRequest) -> Result<(), BackupError> {
+        // Renewed first, so that the request finds this load and makes no other.
+        let id = self.state().load.id;
+        self.adopt(id).await?;
+        self.post(staging::LOADS_PATH, json(request)).await.map(drop)
+    }
+
     /// Takes up the prepared load of this id, whose mover is gone.
     ///
     /// # Errors

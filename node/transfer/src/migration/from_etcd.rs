@@ -5,7 +5,7 @@ use std::time::Duration;
 use althing_admin::KeyspaceRequest;
 use althing_admin::migration::{MigrationProgress, MigrationState, PreparationAction};
 use althing_admin::staging::StageRequest;
-use althing_admin::tenants::{OrderState, TenantPhase};
+use althing_admin::tenants::OrderState;
 use althing_admin::transfer::TransferReport;
 use althing_backup::source::etcd::EtcdSource;
 use althing_backup::source::fence::{EtcdFence, FenceRecord};
@@ -17,6 +17,7 @@ use serde_json::json;
 use tracing::info;
 
 use super::copy::{CopyPlan, ReadyCopy};
+use super::resolution::serves;
 use super::{Migration, SwitchNote, of_other_source, report};
 use crate::error::{FailureKind, TransferError};
 use crate::frontend::{SILENT_ETCD, say_if_slow};
@@ -68,11 +69,10 @@ impl Migration<'_> {
 
     /// Fails if a load has filled the keyspace. A run that was killed just after its swap could not say so.
     pub(super) fn check_unloaded(&self, state: &MigrationState) -> Result<(), TransferError> {
-        let serves = state.tenant.iter().any(|tenant| tenant.phase == TenantPhase::Live);
-        if !serves || state.loaded_revision == 0 {
+        if !serves(state) || state.loaded_revision == 0 {
             return Ok(());
         }
-        Err(TransferError::new(format!(
+        Err(TransferError::refusal(format!(
             "{} has had keys: it serves those that were loaded up to revision {}\n  \
              if an earlier run of this command has loaded them, its switch is complete; otherwise name a new keyspace",
             self.endpoints.keyspace, state.loaded_revision

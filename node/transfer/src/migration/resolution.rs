@@ -52,7 +52,7 @@ pub async fn resolve(
     }
 }
 
-fn serves(state: &MigrationState) -> bool {
+pub(super) fn serves(state: &MigrationState) -> bool {
     state.departure.is_none() && state.tenant.iter().any(|tenant| tenant.phase == TenantPhase::Live)
 }
 

@@ -231,7 +231,8 @@ pub(super) async fn restore(
         key,
         stages,
     } = *run;
-    let tenants = check_default_replaceable(endpoints, list_tenants(&endpoints.target()?).await?).await?;
+    let tenants = list_tenants(&endpoints.target()?).await?;
+    check_default_replaceable(&tenants)?;
     let (url, own) = (&request.location.url, &tenants.cluster);
     let history = history(storage, url, (request.history.as_deref(), Some(own)), time_of(point)).await?;
     let cluster = history.cluster.as_str();

@@ -56,9 +56,9 @@ pub(super) async fn roll_back(
 ) -> Result<TransferReport, TransferError> {
     let save_as = rollback.save_as.as_str();
     let (request, keyspace, target) = (run.request, endpoints.keyspace.as_str(), endpoints.target()?);
-    let mut list = settled_tenants(&target).await?;
+    let list = settled_tenants(&target).await?;
     if keyspace == DEFAULT_KEYSPACE {
-        list = check_default_replaceable(endpoints, list).await?;
+        check_default_replaceable(&list)?;
     }
     let order = Order {
         keyspace: keyspace.to_owned(),

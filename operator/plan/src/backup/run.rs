@@ -130,6 +130,8 @@ pub struct RunObserved {
     pub finalizer: Finalizer,
     /// The least free bytes that a member reports of its volume. Only tests need it, before their Job.
     pub free_bytes: Option<u64>,
+    /// Whether the cluster is below the level from which `default` can be loaded.
+    pub awaits_upgrade: bool,
 }
 
 /// A step. Each is safe to repeat.
@@ -493,6 +495,12 @@ fn begin(wanted: &Wanted, observed: &RunObserved) -> RunPlan {
             RunPlan::wait(Reason::Dropping, format!("keyspace {keyspace} is being dropped"))
         }
         (KeyspaceState::Active, Work::RestoreTest) => drop_test(wanted, "it is left from a test that was cut short"),
+        (KeyspaceState::Active, _) if present.loading && keyspace == DEFAULT_KEYSPACE && observed.awaits_upgrade => {
+            let message = format!(
+                "default is loaded once all members run 0.2.0 or later; raise spec.version of RaftCluster {name}"
+            );
+            RunPlan::stuck(Reason::UpgradePending, message)
+        }
         (KeyspaceState::Active, Work::Backup | Work::Follow | Work::Restore) if present.loading => {
             RunPlan::step(RunStep::Start, format!("keyspace {keyspace} waits for its keys"))
         }

@@ -123,9 +123,8 @@ impl ConditionHistory<'_> {
         if !is_planned {
             return is_regrouping.then_some(ELECTION);
         }
-        let awaits_volume =
-            |slot: &Slot| matches!(&slot.workload, Workload::Pending { message, .. } if message.contains(PROVISIONING));
-        let is_provisioning = is(&[Reason::MemberPending]) && observed.slots.values().any(awaits_volume);
+        let is_stuck = |slot: &Slot| matches!(&slot.workload, Workload::Pending { message, .. } if !message.contains(PROVISIONING));
+        let is_provisioning = is(&[Reason::MemberPending]) && !observed.slots.values().any(is_stuck);
         if is_provisioning || is(&[Reason::MemberNotReady, Reason::MembersMissing]) {
             return Some(PLANNED_MEMBER);
         }

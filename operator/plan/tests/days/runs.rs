@@ -65,6 +65,7 @@ impl Runs {
                 ahead: is_second.then(|| "first".to_owned()),
                 finalizer: Finalizer::Absent,
                 free_bytes: None,
+                awaits_upgrade: false,
             };
             let plan = planned(work, KEYSPACE, &observed);
             match plan.step {

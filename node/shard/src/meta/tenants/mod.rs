@@ -20,6 +20,7 @@ mod tests;
 
 pub use departure::{DepartureRecord, DepartureState};
 pub use host_names::UndeclaredHosts;
+pub use level::{InPlaceProgress, InPlaceRows};
 pub use preparation::PreparationRecord;
 pub use rows::{LoadFailure, LoadRecord, OrderOutcome, OrderRecord, TenantRecord, TenantRows, TenantState};
 pub use staging::{ClosedShards, LoadSpec, load_name};
@@ -244,7 +245,7 @@ impl<'a> TenantMap<'a> {
     }
 
     /// Writes down the UIDs that keyspaces lack, because a recovery changes the cluster's id. Removes the rows of keyspaces that are
-    /// gone, sets the platform's token if there is none, and raises the cluster's level.
+    /// gone, and sets the platform's token if there is none.
     #[must_use]
     pub fn upkeep(self, wall_seconds: u64, new_token: impl FnOnce() -> Option<String>) -> TenantChange {
         let mut change = TenantChange::default();
@@ -263,9 +264,6 @@ impl<'a> TenantMap<'a> {
             && let Some(token) = new_token()
         {
             change.put_platform_token(token);
-        }
-        if !self.is_loaded_in_place(self.state.default_keyspace()) {
-            self.raise_level(&mut change);
         }
         change
     }

@@ -152,7 +152,7 @@ impl<'a> TenantMap<'a> {
         self.check_target(name, spec.replaces)?;
         let (order, mut change) = (spec.order.clone().map(|(id, _)| id), TenantChange::default());
         // Members below that level take the first keyspace for `default`.
-        if is_default && self.level() < FeatureLevel::CLOSED && !self.raise_level(&mut change) {
+        if is_default && self.level() < FeatureLevel::CLOSED {
             return Err(TenantError::Invalid(format!(
                 "members of an earlier release cannot replace keyspace {name:?}; finish the upgrade"
             )));

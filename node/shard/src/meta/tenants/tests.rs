@@ -112,7 +112,7 @@ fn the_level_closes_new_tenants_and_those_with_a_ca_and_leaves_the_others_to_the
     let early = meta.map().put_keyspace("blue", &closed, false, None);
     assert!(matches!(early, Err(TenantError::NotNow(_))));
 
-    meta.run(|map| Ok(map.upkeep(0, || None)));
+    meta.run(|map| Ok(map.raise_level()));
     meta.run(|map| map.put_keyspace("red", &without_port(layout()), false, None));
     meta.run(|map| map.put_keyspace("blue", &layout(), false, None));
     let all = [KeyspaceId::FIRST, BLUE, green, red];
@@ -142,7 +142,7 @@ fn a_keyspaces_access_is_read_and_written_as_recorded() {
 #[test]
 fn access_outlives_a_request_without_it_and_a_rollback_and_comes_along_with_a_new_tenants_load() {
     let (mut meta, closed) = Meta::closed();
-    meta.run(|map| Ok(map.upkeep(0, || None)));
+    meta.run(|map| Ok(map.raise_level()));
     let access = Some(KeyspaceAccess {
         cluster_clients: ClusterClients::Refused,
         own_authorities_only: true,
@@ -298,7 +298,7 @@ fn the_level_rises_with_the_last_member_and_one_that_joins_without_a_report_does
             ..MemberRecord::default()
         };
         meta.0.members.insert(MemberId(id), member);
-        meta.run(|map| Ok(map.upkeep(0, || None)));
+        meta.run(|map| Ok(map.raise_level()));
         meta.map().level()
     };
     assert!(level_beside(&mut meta, 2, FeatureLevel::OLDEST_PEER) < FeatureLevel::CLOSED);
@@ -323,7 +323,7 @@ fn the_level_rises_with_the_last_member_and_one_that_joins_without_a_report_does
 fn a_member_that_joins_and_never_reports_changes_nothing_for_a_deletion_or_a_load_before_the_level_has_risen() {
     let mut meta = Meta::new();
     meta.0.members.insert(MemberId(2), MemberRecord::default());
-    meta.run(|map| Ok(map.upkeep(0, || None)));
+    meta.run(|map| Ok(map.raise_level()));
     assert!(meta.map().level() < FeatureLevel::OLDEST_PEER);
     let load = LoadSpec {
         order: None,
@@ -385,24 +385,36 @@ fn loads_of_default_make_no_tenant_and_leave_it_undeletable() {
 }
 
 #[test]
-fn the_level_waits_for_a_load_in_place_until_it_ends_or_a_staged_one_takes_its_place() {
+fn default_is_loaded_in_place_below_the_level_and_by_a_stage_from_then_on() {
     let mut meta = Meta::new();
-    meta.0.keyspaces.get_mut(&KeyspaceId::FIRST).unwrap().loading = true;
-    let upkeep: Request = |map| Ok(map.upkeep(0, || None));
     let stage: Request = |map| map.stage(&load_of_default(KeyspaceId::FIRST), |_| false);
-    meta.run(upkeep);
-    assert!(meta.map().is_loaded_in_place(KeyspaceId::FIRST));
-
-    let mut mixed = meta.clone();
-    mixed.0.members.insert(MemberId(2), MemberRecord::default());
-    assert!(matches!(stage(mixed.map()), Err(TenantError::Invalid(_))));
-    let mut ended = meta.clone();
-    ended.run(|map| Ok(map.state.end_load("default")?.into()));
-    ended.run(upkeep);
+    let rows = |meta: &Meta| meta.map().in_place_rows(&crate::scheduler::Observed::default());
+    assert_eq!(rows(&meta), InPlaceRows::None);
+    meta.0.keyspaces.get_mut(&KeyspaceId::FIRST).unwrap().loading = true;
+    assert_eq!(rows(&meta), InPlaceRows::Unreported);
+    assert!(matches!(stage(meta.map()), Err(TenantError::Invalid(_))));
+    meta.run(|map| Ok(map.raise_level()));
+    assert_eq!(rows(&meta), InPlaceRows::None);
     meta.run(stage);
-    for meta in [ended, meta] {
-        assert_eq!(meta.map().level(), FeatureLevel::CLOSED);
-        assert!(!meta.map().is_loaded_in_place(KeyspaceId::FIRST));
+}
+
+#[test]
+fn the_level_waits_only_for_a_load_in_place_that_has_rows_and_goes_on() {
+    use InPlaceRows::{Bytes, None, Unreported};
+    let mut load = InPlaceProgress::default();
+    for (seconds, rows, holds) in [
+        (0, Unreported, true),
+        (1, None, false),
+        (2, Bytes(10), true),
+        (601, Bytes(10), true),
+        (602, Bytes(10), false),
+        (603, Bytes(11), true),
+        (604, Unreported, true),
+        (1204, Unreported, false),
+    ] {
+        let now = althing_raft::ids::Now::default().after(std::time::Duration::from_secs(seconds));
+        let expiry = std::time::Duration::from_secs(600);
+        assert_eq!(load.holds_level(rows, now, expiry), holds, "{seconds}");
     }
 }
 
@@ -452,7 +464,7 @@ fn neither_an_upgrade_nor_a_further_tenant_ends_undeclared_hosts_beside_earlier_
     let mut meta = Meta::new();
     assert_eq!(meta.map().undeclared_hosts(), UndeclaredHosts::ServedUntilUpgrade);
     assert!(meta.map().close_unused_hosts().is_empty());
-    meta.run(|map| Ok(map.upkeep(0, || None)));
+    meta.run(|map| Ok(map.raise_level()));
     meta.run(|map| map.put_keyspace("green", &KeyspaceSpec { port: None, ..layout() }, false, None));
     assert_eq!(meta.map().undeclared_hosts(), UndeclaredHosts::ServedUntilUnused);
     meta.run(|map| Ok(map.close_unused_hosts()));
