@@ -143,6 +143,10 @@ impl World {
             prev_kv,
         };
         let concerned = hub.publish(news, KEEP).expect("no changes are left out");
+        if upto % 5 == 0 {
+            hub.limit_recent(0);
+            self.clients.iter_mut().for_each(|client| client.caught_up = false);
+        }
         hub.ring(&concerned, &mut |client| {
             self.rung.insert(*client);
         });
@@ -357,6 +361,20 @@ fn a_watch_whose_keys_rest_needs_no_history_however_much_else_changes() {
     }
     let nothing = hub.read(place, Revision(1), MOST).unwrap();
     assert_eq!((nothing.events.len(), nothing.upto), (0, Revision(999)));
+}
+
+#[test]
+fn the_newest_revision_of_a_quiet_shard_expires_too_and_only_its_watches_are_behind() {
+    let mut hub = Hub::<()>::default();
+    hub.begin(Revision(1));
+    let [own, other] = [1, 2].map(|number| hub.join(&KeyRange::Single(key(number)), true, ()));
+    assert!(hub.publish(news(1, 1, 2, true), 0).is_some());
+    hub.expire_recent(0);
+    assert_eq!(hub.read(own, Revision(1), MOST).unwrap().events.len(), 1);
+    hub.expire_recent(0);
+    assert_eq!(hub.recent_bytes(), 0);
+    assert!(hub.read(own, Revision(1), MOST).is_none());
+    assert_eq!(hub.read(other, Revision(1), MOST).unwrap().upto, Revision(2));
 }
 
 /// One change in each revision after the first one, up to and including another.

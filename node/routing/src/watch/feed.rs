@@ -212,6 +212,10 @@ impl Feed {
                 None => state.hub.publish(news, keep),
             };
             state.recent_bytes_max = keep;
+            // A revision beyond a feed's part is kept only while the others leave room. Otherwise its watches read it from history.
+            if !state.recent.fits(state.hub.recent_bytes()) {
+                state.hub.limit_recent(keep);
+            }
             let bytes = state.hub.recent_bytes();
             state.recent.set(bytes);
             concerned

@@ -34,10 +34,16 @@ impl Default for Feeds {
 /// What a feed has of [`Feeds::recent_bytes`], until this is dropped.
 pub(super) struct RecentBytes {
     all: Arc<AtomicUsize>,
+    all_max: usize,
     own: usize,
 }
 
 impl RecentBytes {
+    /// Whether all feeds keep to their bound if this one has so many bytes.
+    pub(super) fn fits(&self, bytes: usize) -> bool {
+        self.all.load(Ordering::Relaxed).saturating_sub(self.own) + bytes <= self.all_max
+    }
+
     pub(super) fn set(&mut self, bytes: usize) {
         self.all.fetch_add(bytes, Ordering::Relaxed);
         self.all.fetch_sub(self.own, Ordering::Relaxed);
@@ -103,6 +109,7 @@ impl Feeds {
     pub(super) fn count_recent(&self) -> RecentBytes {
         RecentBytes {
             all: Arc::clone(&self.recent_bytes),
+            all_max: self.recent_bytes_max,
             own: 0,
         }
     }

@@ -117,6 +117,11 @@ impl<W> Hub<W> {
         self.recent.expire(keep);
     }
 
+    /// Forgets recent changes until `keep` bytes are left, also the newest revision.
+    pub fn limit_recent(&mut self, keep: usize) {
+        self.recent.shrink_before(keep, None);
+    }
+
     /// About the bytes of memory that the recent changes take.
     #[must_use]
     pub fn recent_bytes(&self) -> usize {

@@ -123,16 +123,20 @@ impl Recent {
     /// Forgets what was here at the last call already, as far as it exceeds so many bytes.
     pub(super) fn expire(&mut self, bytes: usize) {
         let fresh = std::mem::take(&mut self.fresh_bytes);
-        self.shrink(bytes.max(fresh));
+        self.shrink_before(bytes.max(fresh), None);
     }
 
     /// Forgets the oldest revisions until so many bytes are left. The newest revision stays, so that watches which
     /// follow closely find even a large one here.
     pub(super) fn shrink(&mut self, bytes: usize) {
-        let newest = self.events.back().map(revision);
+        self.shrink_before(bytes, self.events.back().map(revision));
+    }
+
+    /// The same, and only revisions before `kept` go, if there is one.
+    pub(super) fn shrink_before(&mut self, bytes: usize, kept: Option<Revision>) {
         while let Some(oldest) = self.events.front().map(revision)
             && (self.bytes > bytes || oldest <= self.after)
-            && Some(oldest) < newest
+            && kept.is_none_or(|kept| oldest < kept)
         {
             self.after = oldest;
             if let Some(event) = self.events.pop_front() {
