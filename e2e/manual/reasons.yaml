@@ -92,7 +92,7 @@ sections:
       TenantDiffers: Another tenant has the keyspace's name, or one that was given to other Secrets. The layout neither changes nor deletes it.
       RevocationPending: A running member has not confirmed the removal of a client CA, or of the cluster's clients.
       UpgradePending: A revocation without a Service, or a restore of `default`, waits until all members run 0.2.
-      QuotaExceeded: The keyspace refuses puts. It is at its quota, or at its share of a member's memory.
+      QuotaExceeded: The keyspace refuses puts. It is at its quota, or at its share of a member's memory or volume.
       TooFewMembers: "`spec.replicas` exceeds the number of members."
       KeyspaceTaken PortTaken: An older layout has this keyspace, or port. When that layout is gone, only `spec.tenantUID` adopts its tenant.
       PartitioningDiffers: The existing keyspace has another partitioning, which cannot change.

@@ -12,6 +12,7 @@ mod shutdown_delay;
 mod start;
 mod start_options;
 mod upkeep;
+mod volume_shares;
 
 pub use dismissal::MemberDismissal;
 pub use error::NodeError;

@@ -286,7 +286,7 @@ async fn a_full_volume_of_400_mb_takes_puts_again_by_itself_after_a_compaction()
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root, to mount a small file system"]
-async fn a_full_volume_takes_puts_again_after_a_deletion_although_no_copy_of_the_rest_fits() {
+async fn a_full_volume_takes_puts_again_after_a_deletion_and_is_defragmented_although_no_copy_of_its_values_fits() {
     let volume = Small::mount(200);
     let mut node = node_on(volume.0.path(), 32 * MIB);
     node.run();
@@ -295,8 +295,54 @@ async fn a_full_volume_takes_puts_again_after_a_deletion_although_no_copy_of_the
     fill_and_delete(&node, 500_000, 5).await;
     taken(&node, "after").await;
     let mut client = MaintenanceClient::new(node.channel());
-    let refused = client.defragment(DefragmentRequest {}).await.unwrap_err();
-    assert_eq!(refused.message(), NO_SPACE);
+    client.defragment(DefragmentRequest {}).await.unwrap();
+    assert!(node.terminate().success());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, to mount a small file system"]
+async fn a_tenant_without_a_quota_stops_at_its_share_of_the_volume_and_its_neighbour_writes_on() {
+    let volume = Small::mount(200);
+    let mut node = node_on(volume.0.path(), 16 * MIB);
+    node.run();
+    node.bootstrap().await;
+    let layout = althing_admin::KeyspaceRequest {
+        shards: 1,
+        ..Default::default()
+    };
+    eventually("there is a neighbour", || async {
+        node.admin()
+            .put_keyspace("blue", &layout)
+            .await
+            .map_err(|error| error.to_string())
+    })
+    .await;
+    let (blue, value) = (
+        crate::keyspaces::channel(&node, 2379, "blue").await,
+        "x".repeat(100_000),
+    );
+    while node.put("k", &value).await.is_ok() {
+        // A slow disk, beside the member's looks at its volume.
+        tokio::time::sleep(Duration::from_millis(3)).await;
+    }
+    refused(&node, "more").await;
+    for _ in 0..100 {
+        crate::keyspaces::put(&blue, "k", &value).await;
+    }
+    eventually("the keyspace says why", || async {
+        let layout = node.admin().layout().await.map_err(|error| error.to_string())?;
+        let full = Vec::from_iter(layout.keyspaces.iter().filter(|keyspace| keyspace.full));
+        let says = matches!(full[..], [one] if one.name == "default" && one.message.contains("share of the volume"));
+        says.then_some(()).ok_or_else(|| format!("{full:?}"))
+    })
+    .await;
+    let status = MaintenanceClient::new(node.channel()).status(StatusRequest {}).await;
+    let compact = CompactionRequest {
+        revision: status.unwrap().into_inner().header.unwrap().revision,
+        physical: true,
+    };
+    node.kv().await.compact(compact).await.unwrap();
+    taken(&node, "after").await;
     assert!(node.terminate().success());
 }
 

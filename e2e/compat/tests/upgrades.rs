@@ -21,7 +21,7 @@ const WRITES_PER_STEP: usize = 200;
 /// A keyspace with authentication, beside the one under load.
 const TENANT: &str = "tenant";
 const CONTENDED: &str = "contended";
-/// With the store format of today, with format 4.
+/// With store format 6, and with format 4.
 const OUTDATED_RELEASES: [&str; 2] = ["d7ef0d03", "b916ebcb"];
 const RELEASE_WITHOUT_SHARD_MAP: &str = "90c2a615";
 

@@ -164,7 +164,13 @@ fn every_format_up_to_the_reported_one_has_fixtures() {
     let cluster = Cluster::bootstrap(&Build::Current);
     let reported = &cluster.get(0, "/v1/status")["formats"];
     let current = Formats::deserialize(&reported["parts"]).unwrap();
-    assert_eq!(current["store"], store_format(&cluster.directory().join(FIRST_MEMBER)));
+    wait_until("the store has the reported format", TIMEOUT, || {
+        let found = store_format(&cluster.directory().join(FIRST_MEMBER));
+        (found == current["store"])
+            .then_some(())
+            .ok_or_else(|| found.to_string())
+    })
+    .unwrap();
     assert!(reported["volume"].as_u64().unwrap() >= u64::from(current["store"]));
     for name in [KILLED, CUT_LOG] {
         let recorded: Vec<VolumeRecord> = records::all(name).iter().map(|file| archive::unpack(file).1).collect();

@@ -38,8 +38,9 @@ pub enum KeyspaceCondition {
     Loading,
     /// It refuses puts, because it has used up its quota.
     OverQuota,
-    /// It refuses puts, because it has used up its share of a member's memory.
-    OverMemoryShare,
+    /// It refuses puts, because it has used up its share of a member's memory or volume.
+    #[serde(rename = "OverMemoryShare")]
+    OverShare,
     /// It refuses its clients, because the leader of one of its shards cannot apply an entry.
     Suspended,
     /// One of a later release.

@@ -87,7 +87,7 @@ pub struct KeyspaceRouter<P> {
 }
 
 /// The key by which kube-apiservers agree on a compaction. They compact only after they have put a revision there.
-const COMPACTION_KEY: &[u8] = b"compact_rev_key";
+pub(crate) const COMPACTION_KEY: &[u8] = b"compact_rev_key";
 /// Digits of the largest revision.
 const REVISION_BYTES_MAX: usize = 19;
 
@@ -104,6 +104,22 @@ fn adds(txn: &Txn) -> bool {
         Op::Lease(op) => matches!(op, LeaseOp::Grant { .. }),
         Op::Range(_) | Op::Delete(_) => false,
     })
+}
+
+/// Whether a command may put a key.
+pub(crate) fn puts(command: &Command) -> bool {
+    fn any(txn: &Txn) -> bool {
+        txn.success.iter().chain(&txn.failure).any(|op| match op {
+            Op::Put(_) => true,
+            Op::Txn(inner) => any(inner),
+            Op::Lease(_) | Op::Range(_) | Op::Delete(_) => false,
+        })
+    }
+    match command {
+        Command::Put(_) => true,
+        Command::Txn(txn) | Command::Shard(ShardCommand::Prepare { part: txn, .. }) => any(txn),
+        Command::Delete(_) | Command::Compact(_) | Command::Shard(_) => false,
+    }
 }
 
 /// Whether a command may need space: deletions and compaction are how space is made.

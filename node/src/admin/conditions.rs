@@ -58,7 +58,7 @@ pub(super) fn of_member(context: &Context, not_ready: String) -> Vec<MemberCondi
 
 fn of_keyspace(record: &KeyspaceRecord, is_over_share: bool, is_suspended: bool) -> Vec<KeyspaceCondition> {
     let full = if is_over_share || record.quota_bytes.is_none() {
-        KeyspaceCondition::OverMemoryShare
+        KeyspaceCondition::OverShare
     } else {
         KeyspaceCondition::OverQuota
     };

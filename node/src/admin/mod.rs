@@ -17,6 +17,7 @@ mod members;
 mod memory;
 mod meta_recovery;
 mod migration;
+pub(crate) mod opening;
 mod overview;
 mod own_hosts;
 mod page;

@@ -29,6 +29,10 @@ impl Admins {
             places: ConnectionPermits::new(places),
         }
     }
+
+    pub(super) fn into_acceptor(self) -> Acceptor {
+        self.acceptor
+    }
 }
 
 impl Listener for Admins {

@@ -99,10 +99,13 @@ impl Node {
             .map(|file| RootPassword::load(file, logins.clone()))
             .transpose();
         let root_password = root_password.map_err(NodeError::RootPassword)?;
-        // Ports first: a second process on the same machine fails before it touches anything. None of them is served yet.
-        let ports = Ports::bind(&config, options, &tls).await?;
+        // Ports first: a second process on the same machine fails before it touches anything. Only probes are served yet.
+        let mut ports = Ports::bind(&config, options, &tls).await?;
         // Then the volume: it says which member this is. A member that could break its promises ends here, before it says a word.
-        let (identity, volume) = tokio::task::block_in_place(|| options.open_volume(&mut config))?;
+        let (admin_port, opened) =
+            admin::opening::serve_while(ports.admin.take(), || options.open_volume(&mut config)).await;
+        ports.admin = admin_port;
+        let (identity, volume) = opened?;
         let boot = draw().map_err(VolumeError::from)?;
         let net = Workers::start(threads_wanted().max(config.raft_threads)).map_err(NodeError::Thread)?;
         let node = ports.node_info(identity.member(), &config);
@@ -241,7 +244,7 @@ impl Node {
         peer_service.check_by(Arc::clone(&integrity));
 
         // Everything that goes on by itself. The order does not matter here: none of these waits for another.
-        let mut tasks = upkeep::spawn(&setup, &replicas, &admin);
+        let mut tasks = upkeep::spawn(&setup, &replicas, &admin, integrity.engine.clone());
         tasks.spawn(tls.follow());
         tasks.spawn(Arc::clone(&integrity).run());
         let peers_each = connections.peers.div_ceil(ports.peers.len());

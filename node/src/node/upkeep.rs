@@ -1,6 +1,6 @@
 //! The tasks of a node that serve no port.
 
-use super::{allocator_purge, cluster_level};
+use super::{allocator_purge, cluster_level, volume_shares};
 use crate::admin;
 use crate::client::{balancer, withdrawal};
 use crate::replica::Replicas;
@@ -13,9 +13,10 @@ use crate::transport::rpc::measure_round_trips;
 use althing_routing::keyspace::publish_terms;
 use althing_routing::replicas::lifecycle::forget_groups;
 use althing_routing::scheduler::auto_compaction::AutoCompactor;
+use althing_store::SledStore;
 use std::sync::Arc;
 
-pub(super) fn spawn(setup: &Setup, replicas: &Replicas, admin: &admin::Context) -> Tasks {
+pub(super) fn spawn(setup: &Setup, replicas: &Replicas, admin: &admin::Context, engine: SledStore) -> Tasks {
     let admin::Context {
         member,
         layer,
@@ -28,6 +29,7 @@ pub(super) fn spawn(setup: &Setup, replicas: &Replicas, admin: &admin::Context) 
     let mut tasks = Tasks::default();
     tasks.spawn(allocator_purge::run(setup.memory_limit.total()));
     tasks.spawn(Arc::clone(member).count_clients(Arc::clone(&replicas.tenants)));
+    tasks.spawn(volume_shares::run(Arc::clone(member), Arc::clone(&replicas.tenants)));
     tasks.spawn(withdrawal::run(Arc::clone(member)));
     tasks.spawn(balancer::run(Arc::clone(member), Arc::clone(layer)));
     let initial_peers = setup.config.initial_peers.clone();
@@ -38,6 +40,7 @@ pub(super) fn spawn(setup: &Setup, replicas: &Replicas, admin: &admin::Context) 
         Arc::clone(shard_maps),
         Arc::clone(&member.node),
         Arc::clone(joiner),
+        engine,
     ));
     tasks.spawn(Arc::clone(&member.defragmenter).keep_in_proportion());
     let recorder = Arc::clone(&member.recorder);

@@ -12,6 +12,7 @@ use crate::storage::disk_space::{DiskSpace, RETRY_INTERVAL};
 use crate::storage::groups::{SnapshotImports, Store};
 use althing_raft::ids::GroupId;
 use althing_routing::limits::tenants::Share;
+use althing_routing::limits::tenants::SharedSpace;
 use althing_shard::Event;
 use althing_store::{IndexSaving, StepLength, Sweep};
 use std::collections::BTreeSet;
@@ -205,7 +206,11 @@ impl ApplyThread {
     /// Has the memory divided anew among keyspaces and responses. Returns the bytes of all key indexes.
     fn share_indexes(&self, active: &ActiveGroups) -> u64 {
         let (limit, tenants) = (&self.applier.memory_limit, &self.applier.tenants);
-        tenants.set_indexes(limit.index_budget(), &Vec::from_iter(active.indexes.iter()));
+        tenants.set_used(
+            SharedSpace::Index,
+            limit.index_budget(),
+            &Vec::from_iter(active.indexes.iter()),
+        );
         limit.set_indexes(active.indexes.sum());
         tenants.memory().set_limit(limit.response_bytes_max());
         active.indexes.sum()

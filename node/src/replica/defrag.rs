@@ -1,10 +1,10 @@
-//! The state store's file in proportion to what it holds.
+//! Keeps the state store's files in proportion to what they hold.
 //!
-//! sled and the value log use freed parts of their files again, and hardly ever give them back. So a member copies what is live into a new
-//! file when the old one has become many times as large, and when it is short of space as soon as that gives some back;
-//! clients can ask for it too (etcd's
-//! `defrag`). [`Fill::is_due`] decides; the rest of this module does it. A full volume has no room for a copy, so there the value log
-//! gives its free pages back first. In between, sled's segments are cleaned, which slows the file's growth under steady writes.
+//! The value log gives free pages back, and its sparse segments are cleaned, which needs room for half a segment. sled hardly ever
+//! shrinks its file, so its rows are copied into a new one; in between, its segments are cleaned. `due.rs` decides when. A client
+//! can ask for all of it (etcd's `defrag`).
+
+mod due;
 
 use crate::clock::Clock;
 use crate::replica::Replicas;
@@ -16,8 +16,10 @@ use crate::telemetry::metrics::Metrics;
 use crate::telemetry::process::MAINTENANCE;
 use althing_admin::history::{EventKind, HistoryEvent};
 use althing_api::keyspace::KeyspaceError;
-use althing_store::{Defragmented, SledOptions, SledStore, StateStore, StoreError};
+use althing_store::{CleaningScope, Defragmented, SledOptions, SledStore, SpaceUse, StateStore, StoreError};
+use due::{SLED_FACTOR, StoreFill};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
@@ -25,66 +27,35 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 /// How often it has sled's segments cleaned. A file that grows with its data gains nothing from that, and pays each time.
 const CLEANING_INTERVAL: Duration = Duration::from_secs(60);
-/// A file below this is left alone: it costs less than the copies would.
-const FILE_BYTES_MIN: u64 = 32 << 20;
-/// Percent of what is live that the files may take. sled keeps its parts half full on average, and what waits for a compaction
-/// comes and goes.
-const FILE_PERCENT: u64 = 400;
-/// The same of a member that is short of space.
-const SHORT_BYTES_MIN: u64 = 8 << 20;
-const SHORT_PERCENT: u64 = 150;
 /// After a copy that a member made by itself, so many times as long as it took none is made, and no less than
 /// `REST_MIN`.
-const REST_TIMES: u32 = 10;
+const REST_TIMES: u32 = 5;
 const REST_MIN: Duration = Duration::from_secs(20);
+/// Steps of a cleaning after which the pages that it has freed go back to a volume that is short of space.
+const RELEASE_STEPS: u32 = 4;
 /// How long a defragmentation waits for the deletion of compacted history, which it would copy otherwise.
 const SWEEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often it looks whether that is done.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What a decision needs to know of the file.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Fill {
-    /// Bytes of the file.
-    pub(crate) on_disk: u64,
-    /// Bytes of the rows in it.
-    pub(crate) in_use: u64,
-}
-
-impl Fill {
-    /// Whether the file should be copied now.
-    #[must_use]
-    pub(crate) fn is_due(self, short_of_space: bool) -> bool {
-        let (least, percent) = if short_of_space {
-            (SHORT_BYTES_MIN, SHORT_PERCENT)
-        } else {
-            (FILE_BYTES_MIN, FILE_PERCENT)
-        };
-        self.on_disk >= least && 100 * self.on_disk >= percent * self.in_use
-    }
-
-    /// Whether a copy would give little back, because the last one came out as `copy`. Small rows stay in sled, which needs twice
-    /// their bytes however new it is.
-    fn is_as_tight_as(self, copy: Self) -> bool {
-        4 * self.on_disk <= 5 * copy.on_disk && 5 * self.in_use >= 4 * copy.in_use
-    }
-}
-
-/// How much of its time a copy takes from others.
+/// How much of its time the work takes from others.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Pace {
     /// Half of it: a client waits for the end.
     Brisk,
-    /// A fifth.
+    /// A fifth, or half while the files are out of proportion.
     Gentle,
+    /// A fifth, or all while they are. For steps that leave the writer alone while they read.
+    KeepingUp,
 }
 
 impl Pace {
     /// Pauses for each moment of work.
-    fn pauses(self) -> u32 {
-        match self {
-            Self::Brisk => 1,
-            Self::Gentle => 4,
+    fn pauses(self, is_behind: bool) -> u32 {
+        match (self, is_behind) {
+            (Self::KeepingUp, true) => 0,
+            (Self::Brisk, _) | (Self::Gentle, true) => 1,
+            (Self::Gentle | Self::KeepingUp, false) => 4,
         }
     }
 }
@@ -94,7 +65,7 @@ impl Pace {
 pub(crate) enum DefragError {
     /// The volume has no room for a copy.
     #[error(
-        "a copy of {in_use} bytes of rows does not fit on the volume, which has {free} bytes free for it; delete more, compact, and try again, \
+        "a copy of sled's rows, of about {in_use} bytes, does not fit on the volume, which had {free} bytes free for it; delete more, compact, and try again, \
          or enlarge the volume"
     )]
     NoRoom {
@@ -128,7 +99,7 @@ async fn apart<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> 
     })
 }
 
-/// Copies the state store's file when it is asked to, and when the file is due.
+/// Gives the state store's garbage back to the volume when it is asked to, and when that is due.
 pub(crate) struct Defragmenter {
     stores: Arc<Groups>,
     volume: Arc<VolumeStatus>,
@@ -140,6 +111,8 @@ pub(crate) struct Defragmenter {
     cache_bytes: u64,
     /// Held by the defragmentation that runs, also after its client has given up.
     turn: Arc<Mutex<()>>,
+    /// See [`StoreFill::is_behind`].
+    is_behind: AtomicBool,
 }
 
 impl Defragmenter {
@@ -154,6 +127,7 @@ impl Defragmenter {
             metrics: Arc::clone(&setup.metrics),
             cache_bytes: setup.budgets.store_cache,
             turn: Arc::default(),
+            is_behind: AtomicBool::default(),
         }
     }
 
@@ -163,13 +137,7 @@ impl Defragmenter {
         stores.first().map(|(_, store)| store.engine().clone())
     }
 
-    fn in_use(&self) -> u64 {
-        let stores = self.stores.all();
-        stores.iter().map(|(_, store)| store.rows_size().in_use).sum()
-    }
-
-    /// Copies what is live into a new file for a client, beside everything else. A copy that is under way ends first: the client
-    /// cannot know when the member makes one by itself.
+    /// Gives all garbage back for a client, beside everything else. Work that is under way ends first: the client cannot know of it.
     ///
     /// # Errors
     /// If there is no room for it, or the disk refuses.
@@ -227,7 +195,9 @@ impl Defragmenter {
         move || {
             if let Some(last) = last {
                 // No batch is applied during a step, and the apply thread must get its turn.
-                std::thread::sleep(self.clock.instant().duration_since(last) * pace.pauses());
+                std::thread::sleep(
+                    self.clock.instant().duration_since(last) * pace.pauses(self.is_behind.load(Ordering::Relaxed)),
+                );
             }
             last = Some(self.clock.instant());
             !self.replicas.is_stopping()
@@ -244,6 +214,28 @@ impl Defragmenter {
         engine.release_free_pages(self.pauses(Pace::Brisk))
     }
 
+    /// Returns how many rows it has changed.
+    fn clean_values(&self, engine: &SledStore, scope: CleaningScope, pace: Pace) -> Result<u64, StoreError> {
+        let (disk_space, mut pause, mut steps) = (&self.volume.disk_space, self.pauses(pace), 0_u32);
+        engine.clean_values(scope, || {
+            steps += 1;
+            if steps.is_multiple_of(RELEASE_STEPS) && !disk_space.takes_extras(disk_space.free()) {
+                // The next look says why not.
+                let _ = self.release_free_pages(engine);
+            }
+            // sled never recovers from a write that finds no room.
+            pause() && disk_space.takes_cleaning(disk_space.free())
+        })
+    }
+
+    /// Cleans the value log for a client. Without holes in files, its free pages serve the next writes.
+    fn shrink_value_log(&self, engine: &SledStore) -> Result<(), StoreError> {
+        let _ = self.release_free_pages(engine);
+        self.clean_values(engine, CleaningScope::Everything, Pace::Brisk)?;
+        let _ = self.release_free_pages(engine);
+        Ok(())
+    }
+
     /// Has sled free its segments for later writes.
     fn clean_segments(&self, engine: &SledStore) {
         let mut pause = self.pauses(Pace::Gentle);
@@ -256,17 +248,20 @@ impl Defragmenter {
     }
 
     fn copy(&self, pace: Pace) -> Result<Defragmented, DefragError> {
-        let (engine, in_use) = (self.engine().ok_or(DefragError::Stopped)?, self.in_use());
+        let engine = self.engine().ok_or(DefragError::Stopped)?;
+        let before = engine.size_on_disk()?;
+        if pace == Pace::Brisk {
+            self.shrink_value_log(&engine)?;
+        }
+        let in_use = SLED_FACTOR * engine.space_use()?.sled_rows;
         let disk_space = &self.volume.disk_space;
         // A copy that no client has asked for must not make the member refuse writes.
         let spares_writes = pace == Pace::Gentle && !self.volume.short_of_space();
         let kept = if spares_writes { disk_space.free_again() } else { 0 };
         let fits = || disk_space.takes_copy(in_use, kept);
         let fits = fits() || !spares_writes && disk_space.clear() && fits();
-        let no_room = || DefragError::NoRoom {
-            in_use,
-            free: disk_space.free().saturating_sub(kept),
-        };
+        let free = disk_space.free().saturating_sub(kept);
+        let no_room = || DefragError::NoRoom { in_use, free };
         if !fits {
             return Err(no_room());
         }
@@ -282,83 +277,77 @@ impl Defragmenter {
         };
         match engine.defragment(options, go_on) {
             Err(_) if is_full => Err(no_room()),
-            copied => Ok(copied?),
+            copied => Ok(Defragmented { before, ..copied? }),
         }
     }
 
-    /// Copies the file whenever it is due, for as long as the node runs.
+    fn fill(&self, engine: &SledStore) -> Option<StoreFill> {
+        let space = tokio::task::block_in_place(|| engine.space_use()).ok()?;
+        let on_disk = space.sled_file + space.value_file;
+        self.metrics.store_bytes.set(i64::try_from(on_disk).unwrap_or(i64::MAX));
+        let is_short = self.volume.short_of_space();
+        let fill = StoreFill { space, is_short };
+        self.is_behind.store(fill.is_behind(), Ordering::Relaxed);
+        Some(fill)
+    }
+
+    /// Does what is due, for as long as the node runs.
     pub(crate) async fn keep_in_proportion(self: Arc<Self>) {
-        let (mut rested, mut last_copy) = (self.clock.instant(), Fill::default());
-        let (mut cleaned, mut has_warned) = (rested, false);
+        tokio::join!(self.release_when_due(), self.clean_when_due());
+    }
+
+    /// Beside all other work, which may take minutes: it needs no room, and a full volume waits for it.
+    async fn release_when_due(self: &Arc<Self>) {
+        let mut has_failed = false;
         loop {
             tokio::time::sleep(LOOK_INTERVAL).await;
             let Some(engine) = self.engine() else { continue };
-            if self.volume.short_of_space() {
-                let (this, engine) = (Arc::clone(&self), engine.clone());
+            if self
+                .fill(&engine)
+                .is_some_and(|fill| fill.is_release_due() && (fill.is_short || !has_failed))
+            {
+                let this = Arc::clone(self);
                 if let Ok(Err(error)) = apart(move || this.release_free_pages(&engine)).await
-                    && !std::mem::replace(&mut has_warned, true)
+                    && !std::mem::replace(&mut has_failed, true)
                 {
                     tracing::warn!(%error, "the state store cannot give free pages back to the volume");
                 }
             }
-            let Ok(on_disk) = engine.size_on_disk() else { continue };
-            self.metrics.store_bytes.set(i64::try_from(on_disk).unwrap_or(i64::MAX));
-            let Ok(turn) = Arc::clone(&self.turn).try_lock_owned() else {
-                continue;
-            };
-            let (started, in_use) = (self.clock.instant(), self.in_use());
-            let fill = Fill { on_disk, in_use };
-            if started >= rested && fill.is_due(self.volume.short_of_space()) && !fill.is_as_tight_as(last_copy) {
-                // It says itself what came of it; what was in its way may have changed next time.
-                if let Ok(done) = self.run(turn, Pace::Gentle).await {
-                    let (on_disk, in_use) = (done.after, self.in_use());
-                    last_copy = Fill { on_disk, in_use };
-                }
-                let ended = self.clock.instant();
-                rested = ended + (ended.duration_since(started) * REST_TIMES).max(REST_MIN);
-            } else if started >= cleaned + CLEANING_INTERVAL {
-                let this = Arc::clone(&self);
-                // `apart` says why if it did not come to its end.
-                let _ = apart(move || this.clean_segments(&engine)).await;
-                cleaned = self.clock.instant();
-            }
         }
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const MIB: u64 = 1 << 20;
-
-    #[test]
-    fn a_file_is_copied_again_only_after_it_has_grown_or_lost_rows() {
-        let fill = |on_disk, in_use| Fill { on_disk, in_use };
-        let later = [fill(210, 100), fill(260, 100), fill(200, 70)];
-        assert_eq!(
-            later.map(|now| now.is_as_tight_as(fill(200, 100))),
-            [true, false, false]
-        );
-        assert!(!fill(210, 100).is_as_tight_as(Fill::default()));
-    }
-
-    #[test]
-    fn a_file_is_copied_when_it_is_many_times_what_is_live() {
-        for (on_disk, in_use, short, expected, why) in [
-            (1_300, 12, false, true, "after a burst"),
-            (31, 0, false, false, "it is small"),
-            (300, 100, false, false, "three times is sled's own way"),
-            (400, 100, false, true, "four times is not"),
-            (160, 100, true, true, "the volume is full"),
-            (140, 100, true, false, "it would give little back"),
-            (10, 0, true, true, "little is much on a full volume"),
-        ] {
-            let fill = Fill {
-                on_disk: on_disk * MIB,
-                in_use: in_use * MIB,
+    async fn clean_when_due(self: &Arc<Self>) {
+        let now = || self.clock.instant();
+        let rest = |started: Instant| now() + (now().duration_since(started) * REST_TIMES).max(REST_MIN);
+        let (mut next_copy, mut next_pass, mut last_copy) = (now(), now(), SpaceUse::default());
+        let mut cleaned = now();
+        loop {
+            tokio::time::sleep(LOOK_INTERVAL).await;
+            let Some(engine) = self.engine() else { continue };
+            let (Some(fill), Ok(turn)) = (self.fill(&engine), Arc::clone(&self.turn).try_lock_owned()) else {
+                continue;
             };
-            assert_eq!(fill.is_due(short), expected, "{why}");
+            let (started, this) = (now(), Arc::clone(self));
+            if started >= next_copy && fill.is_copy_due(last_copy) {
+                // It says itself what came of it; what was in its way may have changed next time.
+                if self.run(turn, Pace::Gentle).await.is_ok() {
+                    last_copy = self.fill(&engine).map_or(last_copy, |fill| fill.space);
+                }
+                next_copy = rest(started);
+            } else if started >= cleaned + CLEANING_INTERVAL {
+                // `apart` says why if it did not come to its end.
+                let _ = apart(move || this.clean_segments(&engine)).await;
+                cleaned = now();
+            } else if let Some(scope) = fill.due_cleaning().filter(|_| started >= next_pass) {
+                let changed = apart(move || this.clean_values(&engine, scope, Pace::KeepingUp)).await;
+                if let Ok(Err(error)) = &changed {
+                    tracing::warn!(%error, "the state store cannot clean its value log");
+                }
+                // Damaged values stay, and a full volume stops a pass.
+                if !matches!(changed, Ok(Ok(1..))) {
+                    next_pass = rest(started);
+                }
+            }
         }
     }
 }

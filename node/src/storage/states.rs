@@ -50,7 +50,7 @@ fn try_open(config: &Config, mut damage: Option<DamageRecord>) -> Result<OpenSta
     let options = SledOptions {
         cache_bytes: config.budgets().store_cache,
     };
-    let (engine, opened) = SledStore::open(&config.data_dir.join(STATE_DIR), options)?;
+    let (engine, opened) = SledStore::open_in_upgrade(&config.data_dir.join(STATE_DIR), options)?;
     engine.enable_value_repair();
     if let Opened::Quarantined { reason, .. } = opened {
         damage = Some(record_step(&config.data_dir, reason, RepairStep::Salvage)?);

@@ -41,7 +41,7 @@ pub use mvcc::{
     StateDigest, StoreSize, Sweep, Weighed, Weighing, compare_holds, finish_range, groups, separator, tidy,
 };
 pub use sled_store::{
-    BATCH_BYTES, Defragmented, INLINE_BYTES_MAX, Opened, PADDING_PERCENT_MAX, QUARANTINES_MAX, STORE_FORMAT,
-    ScrubCursor, SledOptions, SledStore, ValueFile, Work, has_spinning_thread,
+    BATCH_BYTES, CleaningScope, Defragmented, INLINE_BYTES_MAX, Opened, PADDING_PERCENT_MAX, QUARANTINES_MAX,
+    STORE_FORMAT, ScrubCursor, SledOptions, SledStore, SpaceUse, ValueFile, Work, has_spinning_thread,
 };
-pub use state::{Batch, BatchOp, KeySpan, Order, Page, PageLimit, StateStore, StepLength};
+pub use state::{Batch, BatchOp, KeySpan, Order, Page, PageLimit, RowHead, StateStore, StepLength};

@@ -22,15 +22,15 @@ impl MemStore {
 }
 
 /// Takes rows until a page is full.
-pub(crate) fn fill_page(
-    rows: impl Iterator<Item = Result<(Bytes, Bytes), StoreError>>,
+pub(crate) fn fill_page<V: AsRef<[u8]>>(
+    rows: impl Iterator<Item = Result<(Bytes, V), StoreError>>,
     limit: PageLimit,
-) -> Result<Page, StoreError> {
-    let mut page = Page::new();
+) -> Result<Vec<(Bytes, V)>, StoreError> {
+    let mut page = Vec::new();
     let mut bytes = 0;
     for row in rows {
         let (key, value) = row?;
-        bytes += key.len() + value.len();
+        bytes += key.len() + value.as_ref().len();
         if !page.is_empty() && bytes > limit.bytes {
             break;
         }

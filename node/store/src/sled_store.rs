@@ -21,8 +21,8 @@
 //! 6. One thread writes at a time; others only read. No sled transactions or merge operators.
 //! 7. The cache is sized by the caller. sled exceeds that size by far if pages are read only once or twice; `cache.rs`
 //!    prevents it.
-//! 8. Deleting does not shrink the file; [`SledStore::defragment`] copies the live rows into a fresh store and replaces
-//!    the marker. The value log can also give its free pages back without a copy ([`SledStore::release_free_pages`]).
+//! 8. Deleting does not shrink the file; [`SledStore::defragment`] copies sled's rows into a fresh database and replaces
+//!    the marker. The value log gives its free pages back without a copy ([`SledStore::release_free_pages`]).
 //! 9. The host checks at start that the WAL's log has the last applied entry ([`crate::Mvcc::needs_log`]), because only
 //!    the host sees both.
 //! 10. On a full disk ([`StoreError::is_no_space`]) the host stops writing to sled.
@@ -30,15 +30,19 @@
 //! 12. sled's recovery can lose rows in silence, so `open` compares all rows with their count and hash (`ledger.rs`).
 //! 13. A failed write does not always wake the threads that wait for it; `failed_writes.rs` does.
 //! 14. Without its flusher sled frees segments too slowly; the host calls [`SledStore::clean_segments`] from time to time.
+//! 15. A start reads all of sled's file, and one small value keeps a page of the value log. So the host also calls
+//!     [`SledStore::clean_values`].
 
 mod backlog;
 mod broken;
 mod cache;
+mod census;
 mod damaged_values;
 mod database;
 mod defrag;
 mod failed_writes;
 pub(crate) mod fuzz;
+mod heads;
 mod ledger;
 mod pacer;
 mod pages;
@@ -47,6 +51,7 @@ mod read;
 mod removal;
 mod rows;
 mod segment_cleaning;
+mod value_cleaning;
 mod value_file;
 mod value_log;
 mod verify;
@@ -56,12 +61,13 @@ mod write;
 pub(crate) use damaged_values::DamagedValue;
 pub use defrag::Defragmented;
 pub use pages::PADDING_PERCENT_MAX;
+pub use value_cleaning::{CleaningScope, SpaceUse};
 pub use value_file::ValueFile;
 pub use verify::ScrubCursor;
 pub use watchdog::has_spinning_thread;
 
 use crate::error::StoreError;
-use crate::state::{Batch, BatchOp, KeySpan, Order, Page, PageLimit, StateStore, StepLength, clear_page};
+use crate::state::{Batch, BatchOp, KeySpan, Order, Page, PageLimit, RowHead, StateStore, StepLength, clear_page};
 use broken::Broken;
 use bytes::Bytes;
 use database::Database;
@@ -72,8 +78,8 @@ use std::fs::{self, File};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
-use value_log::Wait;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use value_log::{ValueLog, Wait};
 use write::Role;
 
 /// Largest value or pack that may stay in sled. sled keeps a leaf of up to 20 rows (16, plus what a merge of leaves may add)
@@ -102,11 +108,13 @@ const MARKER: &str = "FORMAT";
 /// Content of the marker for a store in [`SLED_DIR`]; the name of a directory that a defragmentation created follows
 /// it. Version 2: rows may be packed. Version 3: there is a value log. Version 4: a build that deletes rows must keep
 /// the saved index right. Version 5: there is a ledger of all rows. Version 6: a decision, here or in the log, may be
-/// of a batch.
-const MARKER_TEXT: &str = "althing-store 6";
+/// of a batch. Version 7: sled's rows may have heads.
+const MARKER_TEXT: &str = "althing-store 7";
+const PREVIOUS_MARKER_TEXT: &str = "althing-store 6";
 /// This build reads the earlier versions too, and replaces their marker before it writes.
-const MARKER_TEXTS: [&str; 6] = [
+const MARKER_TEXTS: [&str; 7] = [
     MARKER_TEXT,
+    PREVIOUS_MARKER_TEXT,
     "althing-store 5",
     "althing-store 4",
     "althing-store 3",
@@ -122,6 +130,15 @@ pub const STORE_FORMAT: u32 = match u32::from_str_radix(MARKER_TEXT.split_at("al
 const EMPTY_FILE_BYTES_MAX: u64 = 512 << 10;
 const SLED_DIR: &str = "sled";
 const QUARANTINE: &str = "quarantine-";
+
+/// What a store writes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum StoreFormat {
+    /// What the release before can read, for as long as a member may go back to it.
+    #[default]
+    Previous,
+    Current,
+}
 
 /// Options for sled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -161,7 +178,7 @@ struct Inner {
     damaged_values: OnceLock<Mutex<BTreeSet<Bytes>>>,
     /// Held by the writing thread. While a defragmentation copies, batches are applied to its copy too.
     writer: Mutex<Writing>,
-    /// Held by the running defragmentation.
+    /// Held by the running defragmentation, or cleaning of values.
     defragmenting: Mutex<()>,
     _lock: File,
 }
@@ -174,6 +191,7 @@ struct Writing {
     /// The copy that a running defragmentation makes.
     copy: Option<Arc<Database>>,
     work: Work,
+    format: StoreFormat,
 }
 
 /// What was done since the store was opened, for tests and to find out what the disk's time is spent on.
@@ -257,7 +275,7 @@ impl SledStore {
         Self::open_with_values(dir, options, None)
     }
 
-    /// As `open`, with the value log in this file, such as one on a simulated disk, until the next defragmentation.
+    /// As `open`, with the value log in this file, such as one on a simulated disk.
     ///
     /// # Errors
     /// As for `open`.
@@ -266,7 +284,42 @@ impl SledStore {
         options: SledOptions,
         values: Option<&Arc<dyn ValueFile>>,
     ) -> Result<(Self, Opened), StoreError> {
-        let open = &|path: &Path| Database::open_with_values(path, options, values.cloned());
+        let (store, opened) = Self::open_as_marked(dir, options, values)?;
+        store.raise_format()?;
+        Ok((store, opened))
+    }
+
+    /// As `open`, but a store of an earlier format, or a new one, stays readable for the release before until [`Self::raise_format`].
+    ///
+    /// # Errors
+    /// As for `open`.
+    pub fn open_in_upgrade(dir: &Path, options: SledOptions) -> Result<(Self, Opened), StoreError> {
+        Self::open_as_marked(dir, options, None)
+    }
+
+    /// Begins to write this release's format. [`Self::clean_values`] brings the present rows into it.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn raise_format(&self) -> Result<(), StoreError> {
+        let writing = &mut *self.writing();
+        if writing.format == StoreFormat::Previous {
+            self.call(&self.current(), "mark", |database| {
+                let name = database.path.file_name().unwrap_or_default();
+                Self::mark(&self.0.dir, &name.to_string_lossy(), StoreFormat::Current)
+            })?;
+            writing.format = StoreFormat::Current;
+        }
+        Ok(())
+    }
+
+    fn open_as_marked(
+        dir: &Path,
+        options: SledOptions,
+        values: Option<&Arc<dyn ValueFile>>,
+    ) -> Result<(Self, Opened), StoreError> {
+        let given = |path: &Path| values.map(|file| ValueLog::in_file(path, Arc::clone(file)));
+        let open = &|path: &Path| Database::open(path, options, given(path));
         assert!(
             althing_fsync::in_force(),
             "this program was linked without althing-fsync's sync_file_range, and a power cut could empty its state"
@@ -282,26 +335,30 @@ impl SledStore {
             fs::TryLockError::Error(source) => io_error("lock", &lock_path)(source),
         })?;
 
-        let (database, opened) = match Self::open_marked(dir, open) {
-            Ok(Some(database)) => (database, Opened::Existing),
-            Ok(None) => (Self::create(dir, open)?, Opened::Created),
+        let create = || Self::create(dir, open).map(|database| (database, StoreFormat::Previous));
+        let ((database, format), opened) = match Self::open_marked(dir, open) {
+            Ok(Some(existing)) => (existing, Opened::Existing),
+            Ok(None) => (create()?, Opened::Created),
             Err(error) if error.is_damage() => {
                 let (path, reason) = (Self::quarantine(dir)?, error.to_string());
-                (Self::create(dir, open)?, Opened::Quarantined { path, reason })
+                (create()?, Opened::Quarantined { path, reason })
             }
             Err(error) => return Err(error),
         };
-        Ok((Self::of(dir, database, lock), opened))
+        Ok((Self::of(dir, database, format, lock), opened))
     }
 
-    fn of(dir: &Path, database: Arc<Database>, lock: File) -> Self {
+    fn of(dir: &Path, database: Arc<Database>, format: StoreFormat, lock: File) -> Self {
         let inner = Inner {
             dir: dir.to_owned(),
             current: RwLock::new(database),
             damage: OnceLock::new(),
             damaged_values: OnceLock::new(),
             broken: OnceLock::new(),
-            writer: Mutex::default(),
+            writer: Mutex::new(Writing {
+                format,
+                ..Writing::default()
+            }),
             defragmenting: Mutex::new(()),
             _lock: lock,
         };
@@ -309,7 +366,7 @@ impl SledStore {
     }
 
     /// Opens and checks the database that the marker names; `None` if there is none.
-    fn open_marked(dir: &Path, open: OpenDatabase<'_>) -> Result<Option<Arc<Database>>, StoreError> {
+    fn open_marked(dir: &Path, open: OpenDatabase<'_>) -> Result<Option<(Arc<Database>, StoreFormat)>, StoreError> {
         let marker = dir.join(MARKER);
         let damaged = |what: &str| StoreError::Damaged {
             path: marker.clone(),
@@ -331,15 +388,20 @@ impl SledStore {
         // What a killed process wrote may still be only in the page cache, and sled takes what it reads for durable.
         sync_tree(&path)?;
         let text = fs::read_to_string(&marker).map_err(io_error("read", &marker))?;
-        let is_current = text.starts_with(MARKER_TEXT);
+        let format = if text.starts_with(MARKER_TEXT) {
+            StoreFormat::Current
+        } else {
+            StoreFormat::Previous
+        };
+        let is_current = format == StoreFormat::Current || text.starts_with(PREVIOUS_MARKER_TEXT);
         let database = Arc::new(open(&path)?);
         database.balance(is_current)?;
         database.verify_if_suspect()?;
         // Before anything is written that an earlier version could not read.
         if !is_current && let Some(name) = path.file_name() {
-            Self::mark(dir, &name.to_string_lossy())?;
+            Self::mark(dir, &name.to_string_lossy(), format)?;
         }
-        Ok(Some(database))
+        Ok(Some((database, format)))
     }
 
     /// Moves away a store that turned out to be unusable after it was opened (in `Mvcc::open`, or by the check of rule
@@ -426,17 +488,21 @@ impl SledStore {
         let database = Arc::new(open(&path)?);
         database.balance(false)?;
         sync_tree(&path)?;
-        Self::mark(dir, SLED_DIR)?;
+        Self::mark(dir, SLED_DIR, StoreFormat::Previous)?;
         Ok(database)
     }
 
     /// Makes a directory, whose content is durable, the database in use.
-    fn mark(dir: &Path, name: &str) -> Result<(), StoreError> {
+    fn mark(dir: &Path, name: &str, format: StoreFormat) -> Result<(), StoreError> {
         sync_dir(dir)?;
+        let version = match format {
+            StoreFormat::Previous => PREVIOUS_MARKER_TEXT,
+            StoreFormat::Current => MARKER_TEXT,
+        };
         let text = if name == SLED_DIR {
-            format!("{MARKER_TEXT}\n")
+            format!("{version}\n")
         } else {
-            format!("{MARKER_TEXT} {name}\n")
+            format!("{version} {name}\n")
         };
         let (marker, new) = (dir.join(MARKER), dir.join("FORMAT.new"));
         fs::write(&new, text).map_err(io_error("write", &new))?;
@@ -445,6 +511,10 @@ impl SledStore {
             .map_err(io_error("sync", &new))?;
         fs::rename(&new, &marker).map_err(io_error("rename", &new))?;
         sync_dir(dir)
+    }
+
+    fn writing(&self) -> MutexGuard<'_, Writing> {
+        self.0.writer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn current(&self) -> Arc<Database> {
@@ -490,22 +560,21 @@ impl SledStore {
         self.current().cache.filled_bytes()
     }
 
-    /// Gives the value log's free pages back to the file system, for as long as `go_on` says so between its steps. Unlike a
-    /// defragmentation it needs no room. Later writes to these pages cost more, so it is for a volume that is short of space.
+    /// Gives the value log's free pages back to the file system, for as long as `go_on` says so between its steps. It needs
+    /// no room. Later writes to these pages cost more.
     /// A page is free when the removal of its values is durable, so a `checkpoint` before this call may free more.
     ///
     /// # Errors
     /// If the disk fails, or the file system cannot make holes in files.
     pub fn release_free_pages(&self, mut go_on: impl FnMut() -> bool) -> Result<(), StoreError> {
-        let database = self.current();
-        while self.call(&database, "free pages", Database::release_some)? && go_on() {}
+        while self.call(&self.current(), "free pages", Database::release_some)? && go_on() {}
         Ok(())
     }
 
     /// What was done since the store was opened.
     #[must_use]
     pub fn work(&self) -> Work {
-        self.0.writer.lock().unwrap_or_else(PoisonError::into_inner).work
+        self.writing().work
     }
 
     /// Applies what `fill` removes and returns as one batch, to the copy of a defragmentation too.
@@ -513,7 +582,7 @@ impl SledStore {
         &self,
         fill: impl FnOnce(&Database, &mut Changes, &mut Removal) -> Result<(T, Batch), StoreError>,
     ) -> Result<T, StoreError> {
-        let Writing { copy, work } = &mut *self.0.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let writing = &mut *self.writing();
         self.call(&self.current(), "apply a batch", |database| {
             let (mut changes, mut removal) = (Changes::default(), Removal::default());
             let (filled, batch) = fill(database, &mut changes, &mut removal)?;
@@ -525,12 +594,12 @@ impl SledStore {
                 }
             }
             let thinning = removal.finish(&mut changes);
-            work.syncs += u64::from(database.write(&changes, Role::InUse)?);
+            let has_flushed = database.write(&changes, Role::Caller, writing)?;
+            let work = &mut writing.work;
+            work.syncs += u64::from(has_flushed);
             work.batches += 1;
             work.packs_rewritten += thinning.rewritten;
             work.packs_removed += thinning.removed;
-            // The copy is not in use yet: if it fails, only the defragmentation fails.
-            copy.take_if(|copy| copy.write(&changes, Role::Copy).is_err());
             Ok(filled)
         })
     }
@@ -551,13 +620,27 @@ impl StateStore for SledStore {
     fn scan(&self, span: &KeySpan, order: Order, limit: PageLimit) -> Result<Page, StoreError> {
         let copy = |_: &Bytes, part: &[u8]| Bytes::copy_from_slice(part);
         self.call(&self.current(), "scan", |database| {
-            database.scan(span, order, limit, copy)
+            database.scan(span, order, limit, |at, row| database.unfold(at, row, copy))
         })
     }
 
     fn scan_uncopied(&self, span: &KeySpan, limit: PageLimit) -> Result<Page, StoreError> {
         self.call(&self.current(), "scan", |database| {
-            database.scan(span, Order::Forward, limit, Bytes::slice_ref)
+            database.scan(span, Order::Forward, limit, |at, row| {
+                database.unfold(at, row, Bytes::slice_ref)
+            })
+        })
+    }
+
+    fn get_head(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.call(&self.current(), "read", |database| database.get_head(key, self.1))
+    }
+
+    fn scan_heads(&self, span: &KeySpan, limit: PageLimit) -> Result<Vec<(Bytes, RowHead)>, StoreError> {
+        self.call(&self.current(), "scan", |database| {
+            database.scan(span, Order::Forward, limit, |at, row| {
+                database.unfold_heads(at, row, |_| true)
+            })
         })
     }
 

@@ -1,6 +1,7 @@
 //! The interface to a key-value engine: ordered keys, atomic batches, checkpoints.
 
 use crate::error::StoreError;
+use crate::mvcc::layout::head_of;
 use bytes::Bytes;
 
 /// Rows that the default [`StateStore::remove_some`] removes in one batch.
@@ -111,6 +112,29 @@ impl PageLimit {
 /// Rows in the order of the scan. Empty exactly if the span has none.
 pub type Page = Vec<(Bytes, Bytes)>;
 
+/// A row without the client's value, which an engine may keep elsewhere.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RowHead {
+    /// The beginning of the row.
+    pub bytes: Bytes,
+    /// The length of the rest.
+    pub omitted: usize,
+}
+
+impl RowHead {
+    pub(crate) fn of(key: &[u8], row: &Bytes) -> Self {
+        let bytes = row.slice_ref(head_of(key, row));
+        let omitted = row.len() - bytes.len();
+        Self { bytes, omitted }
+    }
+}
+
+impl AsRef<[u8]> for RowHead {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
 /// An ordered key-value engine. Cloning gives another handle to the same data.
 ///
 /// Contract: `apply` is atomic, also across a crash, and becomes visible at once; it is called from one thread at a
@@ -145,6 +169,23 @@ pub trait StateStore: Clone + Send + Sync + 'static {
     /// If the engine fails.
     fn scan_uncopied(&self, span: &KeySpan, limit: PageLimit) -> Result<Page, StoreError> {
         self.scan(span, Order::Forward, limit)
+    }
+
+    /// As `get`, for a caller that needs no value.
+    ///
+    /// # Errors
+    /// If the engine fails.
+    fn get_head(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        Ok(self.get(key)?.map(|row| RowHead::of(key, &row).bytes))
+    }
+
+    /// As `scan_uncopied`, for such a caller.
+    ///
+    /// # Errors
+    /// If the engine fails.
+    fn scan_heads(&self, span: &KeySpan, limit: PageLimit) -> Result<Vec<(Bytes, RowHead)>, StoreError> {
+        let rows = self.scan_uncopied(span, limit)?.into_iter();
+        Ok(rows.map(|(key, row)| (key.clone(), RowHead::of(&key, &row))).collect())
     }
 
     /// Applies a batch.

@@ -458,7 +458,7 @@ fn a_store_of_the_version_before_is_read_and_then_marked_as_this_one() {
     let (store, opened) = sled(dir.path());
     assert_eq!(opened, Opened::Existing);
     assert_eq!(store.get(b"a").unwrap(), Some(bytes("1")));
-    assert_eq!(std::fs::read_to_string(&marker).unwrap(), "althing-store 6\n");
+    assert_eq!(std::fs::read_to_string(&marker).unwrap(), "althing-store 7\n");
 }
 
 fn rows(store: &SledStore) -> Vec<(Bytes, Bytes)> {

@@ -24,3 +24,4 @@ mod small_ranges;
 mod snapshot;
 mod split;
 mod txns;
+mod value_log;

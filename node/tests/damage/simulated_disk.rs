@@ -6,6 +6,7 @@
 use crate::bad_volumes::copy_all;
 use crate::support::random::Random;
 use althing_raft::ids::GroupId;
+use althing_store::CleaningScope;
 use althing_store::ops::{Command, Delete, KeyRange, Put, Range};
 use althing_store::{
     ApplyItem, INLINE_BYTES_MAX, IndexSaving, KeySpan, Locks, MemStore, Mvcc, Opened, Order, PageLimit, SledOptions,
@@ -78,7 +79,10 @@ impl CommandLog {
         let key = key(random.below(KEYS.into()) as u8);
         let command = match random.below(12) {
             0 => return mvcc.checkpoint().map(|_| self.durable = self.commands.len()),
-            1 => return mvcc.engine().release_free_pages(|| true),
+            1 => {
+                mvcc.engine().clean_values(CleaningScope::Everything, || true)?;
+                return mvcc.engine().release_free_pages(|| true);
+            }
             2 | 3 => {
                 while mvcc.compact_step_with(IndexSaving::Often, StepLength::Short)? == Sweep::More
                     && random.below(16) > 0

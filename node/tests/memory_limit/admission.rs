@@ -58,7 +58,11 @@ async fn a_quota_is_exceeded_only_by_requests_in_flight_and_lets_kubernetes_comp
         ..TxnRequest::default()
     };
     assert_eq!(kv.txn(agree(&"7".repeat(100))).await.unwrap_err().message(), NO_SPACE);
-    let revision = kv.txn(agree("7")).await.unwrap().into_inner().header.unwrap().revision;
+    let mut revision = 0;
+    for _ in 0..1_024 {
+        revision = kv.txn(agree("7")).await.unwrap().into_inner().header.unwrap().revision;
+    }
+    assert_eq!(kv.txn(agree("7")).await.unwrap_err().message(), NO_SPACE);
     kv.compact(CompactionRequest {
         revision,
         physical: true,

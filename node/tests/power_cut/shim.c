@@ -27,7 +27,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-enum { CREATE = 1, WRITE, TRUNCATE, SYNC, RENAME, UNLINK, MKDIR };
+enum { CREATE = 1, WRITE, TRUNCATE, SYNC, RENAME, UNLINK, MKDIR, LINK };
 #define MAGIC 0x50434c47u
 #define FDS 65536
 #define FOREIGN 1
@@ -272,6 +272,17 @@ static int renamed(int from_dir, const char *from, int to_dir, const char *to) {
 }
 int rename(const char *from, const char *to) { return renamed(AT_FDCWD, from, AT_FDCWD, to); }
 int renameat(int from_dir, const char *from, int to_dir, const char *to) { return renamed(from_dir, from, to_dir, to); }
+
+int linkat(int from_dir, const char *from, int to_dir, const char *to, int flags) {
+    char a[4096], b[4096];
+    if (!ours(from_dir, from, a) || !ours(to_dir, to, b)) return REAL(linkat)(from_dir, from, to_dir, to, flags);
+    pthread_mutex_lock(&lock);
+    int done = REAL(linkat)(from_dir, from, to_dir, to, flags), saved = errno;
+    if (done == 0) record(LINK, 0, 0, 0, a, b, strlen(b));
+    whole();
+    errno = saved;
+    return done;
+}
 
 static int unlinked(int dir, const char *path, int flags) {
     char full[4096];

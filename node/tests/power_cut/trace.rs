@@ -45,6 +45,10 @@ pub enum Op {
         from: PathBuf,
         to: PathBuf,
     },
+    Link {
+        from: PathBuf,
+        to: PathBuf,
+    },
     Unlink {
         path: PathBuf,
     },
@@ -111,6 +115,10 @@ pub fn parse(trace: &[u8], root: &Path) -> Vec<Event> {
                 inode,
                 path: below(path),
             },
+            8 => Op::Link {
+                from: below(path),
+                to: below(bytes),
+            },
             op => panic!("operation {op} in the trace"),
         };
         events.push(Event { at, op });
@@ -143,7 +151,7 @@ pub fn most_unsynced(events: &[Event], first: usize, of: impl Fn(&Path) -> bool)
                     pending.retain(|(at, _)| at >= began);
                 }
             }
-            Op::Truncate { .. } | Op::Rename { .. } | Op::Unlink { .. } | Op::Mkdir { .. } => {}
+            Op::Truncate { .. } | Op::Rename { .. } | Op::Link { .. } | Op::Unlink { .. } | Op::Mkdir { .. } => {}
         }
     }
     found.retain(|(_, number)| *number >= first);
@@ -304,6 +312,10 @@ impl Disk {
             Op::Rename { from, to } => {
                 let (from, to) = (self.names.place(from), self.names.place(to));
                 self.name(at, NameChange::Rename(from, to));
+            }
+            Op::Link { from, to } => {
+                let file = self.names.0[&self.names.place(from)];
+                self.name(at, NameChange::Link(self.names.place(to), file));
             }
             Op::Unlink { path } => self.name(at, NameChange::Unlink(self.names.place(path))),
             Op::Sync { inode, began } => {

@@ -774,18 +774,18 @@ fn bounds_are_set_and_removed() {
 
 #[test]
 fn conditions_decide_what_a_layout_reports() {
-    use KeyspaceCondition::{Frozen, Loading, OverMemoryShare, OverQuota, Suspended, Unknown};
+    use KeyspaceCondition::{Frozen, Loading, OverQuota, OverShare, Suspended, Unknown};
     for (condition, reason, advises_quota, available) in [
         (Frozen, "Frozen", false, Some(false)),
         (Loading, "Loading", false, None),
         (OverQuota, "QuotaExceeded", true, Some(true)),
-        (OverMemoryShare, "QuotaExceeded", false, Some(true)),
+        (OverShare, "QuotaExceeded", false, Some(true)),
         (Suspended, "Suspended", false, Some(false)),
         (Unknown, "AsDeclared", false, Some(true)),
     ] {
         let present = KeyspaceStatus {
             loading: condition == Loading,
-            full: [OverQuota, OverMemoryShare].contains(&condition),
+            full: [OverQuota, OverShare].contains(&condition),
             ..keyspace(1, vec![shard(4, "", "")])
         };
         // A replica moves meanwhile.

@@ -2,6 +2,7 @@
 
 use super::{HealthState, MemberHealth, MemberVitals, PeerRoute, Sickness, relay};
 use crate::keyspace::quota::size_here;
+use crate::limits::tenants::SharedSpace;
 use crate::platform::Platform;
 use crate::queue::within;
 use crate::replicas::encoding::json;
@@ -195,8 +196,15 @@ impl<P: Platform> HealthMonitor<P> {
     /// Returns whether a round is due. A healthy member has none, and looks at no group.
     fn take_vitals(&mut self, health: &MemberHealth) -> bool {
         let (now, mut own) = (self.platform.now(), self.platform.vitals());
-        own.over_share
-            .extend(self.platform.tenants().over_share().iter().map(|id| u64::from(id.0)));
+        let over = |space| {
+            self.platform
+                .tenants()
+                .over_share(space)
+                .into_iter()
+                .map(|id| u64::from(id.0))
+        };
+        own.over_share.extend(over(SharedSpace::Index));
+        own.over_volume_share.extend(over(SharedSpace::Volume));
         let before = std::mem::take(&mut self.leaderless_since);
         // A replica that withdraws during a slow election hands over if it wins, and then the next one does the same.
         let sync = Duration::from_millis(own.disk_wait_millis).min(self.election_timeout / 2);

@@ -60,6 +60,8 @@ pub struct MemberVitals {
     pub unserved: BTreeSet<u64>,
     /// Keyspaces that have used up their share of the key index.
     pub(super) over_share: BTreeSet<u64>,
+    /// The same of the volume.
+    pub(super) over_volume_share: BTreeSet<u64>,
     /// Members that it reaches only through others.
     pub(super) cut: BTreeSet<u64>,
     /// Members that it does not reach at all.
@@ -105,7 +107,11 @@ impl MemberVitals {
 
     /// Bytes that it takes of a keyspace. `None` stands for a load, which may exceed its keyspace's share.
     pub(super) fn room(&self, keyspace: Option<KeyspaceId>) -> u64 {
-        let is_over_share = keyspace.is_some_and(|id| self.over_share.contains(&id.0.into()));
+        let is_over_share = keyspace.is_some_and(|id| {
+            [&self.over_share, &self.over_volume_share]
+                .iter()
+                .any(|over| over.contains(&id.0.into()))
+        });
         if self.index_room == 0 || is_over_share {
             0
         } else {
@@ -121,7 +127,7 @@ impl MemberVitals {
             self.shows(Sickness::SlowDisk).into(),
             self.is_exhausted.into(),
             self.unserved.len(),
-            self.over_share.len(),
+            self.over_share.len() + self.over_volume_share.len(),
             self.cut.len(),
         ]
     }

@@ -10,7 +10,7 @@ pub mod memory;
 mod usage;
 
 pub use holds::{ClientPool, TenantHold};
-pub use usage::TenantStream;
+pub use usage::{SharedSpace, TenantStream};
 
 use althing_raft::ids::{GroupId, Now};
 use althing_shard::map::KeyspaceId;

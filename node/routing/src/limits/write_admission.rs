@@ -4,8 +4,9 @@
 //! against it, and further ones wait until those are applied and their real size is known.
 
 use crate::health::{self, Sickness};
-use crate::keyspace::needs_room;
 use crate::keyspace::quota::size_here;
+use crate::keyspace::{COMPACTION_KEY, needs_room, puts};
+use crate::limits::tenants::SharedSpace;
 use crate::limits::tenants::memory::MemoryUse;
 use crate::platform::{Env, Platform};
 use crate::queue::{FairLock, within};
@@ -38,6 +39,9 @@ const WAIT_STEP: Duration = Duration::from_millis(2);
 pub(crate) const WAIT_MIN: Duration = Duration::from_millis(1);
 /// Once it is its turn, a large write has more time than a small one: one part in so many of a request's time.
 const LARGE_WRITE_PARTS: u32 = 5;
+
+/// Puts of [`COMPACTION_KEY`] that need no room between two compactions. kube-apiserver makes one for each attempt to compact.
+const EXEMPT_PUTS_MAX: usize = 1_024;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum WriteCost {
@@ -155,12 +159,15 @@ impl<P: Platform> WriteAdmission<P> {
         }
     }
 
-    /// Bytes that the majority of a shard has room for. A load may take more than its keyspace's share of the memory.
+    /// Bytes that the majority of a shard has room for. A load may take more than its keyspace's shares.
     pub(crate) fn room(&self, group: GroupId, is_load: bool) -> u64 {
         let (platform, tenants) = (&self.platform, self.platform.tenants());
         let keyspace = || tenants.keyspace_of(group);
-        let own = if platform.short_of_memory() || (!is_load && tenants.is_over_share(keyspace)) {
+        let is_over = |space| !is_load && tenants.is_over_share(space, keyspace);
+        let own = if platform.short_of_memory() || is_over(SharedSpace::Index) {
             Err(Sickness::MemoryFull)
+        } else if is_over(SharedSpace::Volume) {
+            Err(Sickness::VolumeFull)
         } else {
             Some(platform.disk_room())
                 .filter(|room| *room > 0)
@@ -182,6 +189,9 @@ impl<P: Platform> WriteAdmission<P> {
         cost: WriteCost,
     ) -> Result<WritePermit, KeyspaceError> {
         let grows = needs_room(command);
+        if !grows && puts(command) && self.has_spent_exemption(group) && self.allowance(group, command) == 0 {
+            return Err(self.no_space(group));
+        }
         if group == GroupId::META || (!grows && matches!(command, Command::Shard(_))) {
             return Ok(WritePermit(None));
         }
@@ -198,6 +208,11 @@ impl<P: Platform> WriteAdmission<P> {
         } else {
             Ok(WritePermit(None))
         }
+    }
+
+    fn has_spent_exemption(&self, group: GroupId) -> bool {
+        let store = self.platform.store(group).filter(|_| group != GroupId::META);
+        store.is_some_and(|store| store.changes_since_compaction(COMPACTION_KEY) >= EXEMPT_PUTS_MAX)
     }
 
     fn no_space(&self, group: GroupId) -> KeyspaceError {

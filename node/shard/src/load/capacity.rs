@@ -18,6 +18,9 @@ pub struct MemberCapacity {
     large_indexes: BTreeMap<u64, u64>,
     /// Keyspaces whose key indexes have used up their share of the budget.
     pub(crate) over_share: BTreeSet<KeyspaceId>,
+    /// The same of the volume.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) over_volume_share: BTreeSet<KeyspaceId>,
     /// It is sick, and takes no leadership and no new replica.
     #[serde(default)]
     pub(crate) has_stepped_back: bool,
@@ -40,15 +43,20 @@ impl MemberCapacity {
             disk_free,
             large_indexes,
             over_share: BTreeSet::new(),
+            over_volume_share: BTreeSet::new(),
             has_stepped_back: false,
             suspended: BTreeSet::new(),
         }
     }
 
-    /// Names the keyspaces whose key indexes have used up their share of the budget.
+    /// Names the keyspaces that have used up their share of the key index, and of the volume.
     #[must_use]
-    pub fn with_over_share(self, over_share: BTreeSet<KeyspaceId>) -> Self {
-        Self { over_share, ..self }
+    pub fn with_over_share(self, over_share: BTreeSet<KeyspaceId>, over_volume_share: BTreeSet<KeyspaceId>) -> Self {
+        Self {
+            over_share,
+            over_volume_share,
+            ..self
+        }
     }
 
     /// Says whether the member has stepped back, and which of its replicas are suspended.

@@ -44,14 +44,16 @@ impl Observed {
         heard.is_some_and(|heard| now.since(heard) <= limits.reach)
     }
 
-    /// Keyspaces that have used up their share of a member's key index, each with such a member.
+    /// Keyspaces that have used up their share of a member's key index or volume, each with such a member.
     #[must_use]
     pub fn over_share(&self, now: Now, limits: &Limits) -> BTreeMap<KeyspaceId, MemberId> {
         let mut found = BTreeMap::new();
         let members = self.members.keys().copied();
         for member in members.filter(|member| self.is_reachable(*member, now, limits)) {
             let capacity = self.load.capacity(member);
-            let keyspaces = capacity.into_iter().flat_map(|capacity| &capacity.over_share);
+            let keyspaces = capacity
+                .into_iter()
+                .flat_map(|capacity| capacity.over_share.union(&capacity.over_volume_share));
             found.extend(keyspaces.map(|keyspace| (*keyspace, member)));
         }
         found

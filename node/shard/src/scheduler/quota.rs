@@ -1,4 +1,4 @@
-//! Keyspaces that have used up their quota, or their share of a member's key index.
+//! Keyspaces that have used up their quota, or their share of a member's key index or volume.
 
 use crate::map::{KeyspaceId, KeyspaceRecord};
 use crate::scheduler::Subject;
@@ -32,11 +32,17 @@ impl PlanBuilder<'_> {
                 self.put_keyspace(*id, Some(record));
             }
             if let Some(member) = over_share.get(id) {
+                let capacity = self.view.load().capacity(*member);
+                let (space, cure) = if capacity.is_some_and(|has| has.over_share.contains(id)) {
+                    ("memory", "the memory limit is raised")
+                } else {
+                    ("volume", "the volume is enlarged")
+                };
                 self.wait(
                     Subject::Keyspace(*id),
                     format!(
-                        "its keys and leases have used up their share of the memory of member {member}: puts are refused until \
-                         deletions and a compaction have made room, or the memory limit is raised"
+                        "its keys and leases have used up their share of the {space} of member {member}: puts are refused until \
+                         deletions and a compaction have made room, or {cure}"
                     ),
                 );
             } else if let (true, Some(quota)) = (full, record.quota_bytes) {

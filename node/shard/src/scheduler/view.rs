@@ -71,9 +71,9 @@ impl<'a> View<'a> {
             .filter(|shard| !shard.sequencer && anywhere.contains_key(&shard.keyspace))
         {
             let is_over = |member: &MemberId| {
-                self.load()
-                    .capacity(*member)
-                    .is_some_and(|has| has.over_share.contains(&shard.keyspace))
+                self.load().capacity(*member).is_some_and(|has| {
+                    has.over_share.contains(&shard.keyspace) || has.over_volume_share.contains(&shard.keyspace)
+                })
             };
             let live = shard.replicas.iter().copied().filter(|member| self.reachable(*member));
             let (over, roomy): (Vec<MemberId>, Vec<MemberId>) = live.partition(is_over);

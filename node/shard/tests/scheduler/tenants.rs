@@ -114,7 +114,7 @@ fn a_keyspace_beyond_its_share_at_a_majority_is_full_everywhere_and_no_other_is(
     let full = |world: &World| Vec::from_iter(world.meta.keyspaces.values().map(|record| record.full));
     for (member, is_over, is_full) in [(2, true, false), (3, true, true), (2, false, false)] {
         let over_share = is_over.then_some(KeyspaceId(2)).into_iter().collect();
-        let capacity = MemberCapacity::new(INDEX_BUDGET, u64::MAX, []).with_over_share(over_share);
+        let capacity = MemberCapacity::new(INDEX_BUDGET, u64::MAX, []).with_over_share(over_share, [].into());
         world.observed.load.record_capacity(MemberId(member), Some(capacity));
         world.settle(ROUNDS_MAX);
         assert_eq!(full(&world), [false, is_full, false]);

@@ -3,6 +3,7 @@
 use super::Member;
 use althing_raft::ids::GroupId;
 use althing_routing::health::MemberVitals;
+use althing_routing::limits::tenants::SharedSpace;
 use althing_routing::platform::ReplicaError;
 use althing_shard::Refusal;
 use althing_shard::load::MemberCapacity;
@@ -33,7 +34,10 @@ impl Member {
             u64::MAX
         };
         MemberCapacity::new(self.0.memory_limit.index_budget(), disk_free, stores.index_bytes())
-            .with_over_share(self.0.tenants.over_share())
+            .with_over_share(
+                self.0.tenants.over_share(SharedSpace::Index),
+                self.0.tenants.over_share(SharedSpace::Volume),
+            )
             .with_health(
                 self.0.health.sickness().is_some(),
                 stores.suspensions.list().into_keys(),

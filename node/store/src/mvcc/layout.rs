@@ -91,6 +91,31 @@ pub(crate) fn repairable_table(key: &[u8]) -> Option<&[u8]> {
     (parse_revision_key(key).is_some() || parse_saved_index_key(key).is_some()).then(|| &key[..TABLE_PREFIX_BYTES])
 }
 
+pub(crate) fn is_revision_key(key: &[u8]) -> bool {
+    matches!(split_table(key), Some((_, b'R' | b'L', _)))
+}
+
+/// Whether a key is of a slot's tables that a start reads whole.
+pub(crate) fn is_read_at_start(key: &[u8]) -> bool {
+    split_table(key).is_some_and(|(_, kind, _)| !matches!(kind, b'R' | b'L' | b'I'))
+}
+
+/// The head of a revision row: all that comes before the client's value. It decodes as the row with an empty value. Any other
+/// row is all head.
+pub(crate) fn head_of<'a>(key: &[u8], stored: &'a [u8]) -> &'a [u8] {
+    let head = || {
+        let start = match split_table(key)?.1 {
+            b'R' => 0,
+            b'L' => LATE_HEADER_BYTES,
+            _ => return None,
+        };
+        let [_, live, key_len @ ..] = *stored.get(start..)?.first_chunk::<6>()?;
+        let fields = start + 6 + if live == 0 { 0 } else { 24 };
+        stored.get(..fields.checked_add(u32::from_le_bytes(key_len) as usize)?)
+    };
+    head().unwrap_or(stored)
+}
+
 /// A group's slot: it gives the prefix of its keys.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Slot {

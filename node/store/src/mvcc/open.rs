@@ -27,7 +27,7 @@ struct Scanned {
 }
 
 impl<S: StateStore> Mvcc<S> {
-    /// Opens a group's state. It loads the saved index if there is one, and scans the other rows. A group that was never
+    /// Opens a group's state. It loads the saved index if there is one, and scans the heads of the other rows. A group that was never
     /// written is fresh: revision 1, nothing applied, no members.
     ///
     /// # Errors
@@ -170,7 +170,7 @@ impl State {
         let (group, current) = (self.group, self.record.current);
         let partitioning = self.record.shard.shard_range.partitioning;
         let source = &self.sources[usize::from(number)];
-        let gaps = walk_intact(store, source.slot.rows_from(from, late), |key, value| {
+        let gaps = walk_intact(store, S::scan_heads, source.slot.rows_from(from, late), |key, head| {
             let id = if late {
                 source.slot.parse_late_key(&key)
             } else {
@@ -180,7 +180,7 @@ impl State {
                 group,
                 what: "a row's key has a wrong length".to_owned(),
             })?;
-            let (row, bytes) = decode_stored(group, late, value)?;
+            let (row, bytes) = decode_stored(group, late, head.bytes)?;
             let place = RowLocation {
                 source: number,
                 late,
@@ -193,7 +193,7 @@ impl State {
                 let what = format!("a row of revision {} although the current one is {current}", id.main);
                 return Err(StoreError::Corrupt { group, what });
             }
-            scanned.index.load(place, &row, bytes);
+            scanned.index.load(place, &row, bytes + head.omitted);
             if let Some(lease) = row.live.as_ref().and_then(|live| lease_id(live.lease)) {
                 let newest = scanned.leased.entry(row.key.to_vec()).or_insert((place, lease));
                 if newest.0.id.main <= id.main {

@@ -6,7 +6,7 @@ use crate::mvcc::apply::free;
 use crate::mvcc::exec::{Exec, Path};
 use crate::mvcc::layout::RowLocation;
 use crate::mvcc::shard::Access;
-use crate::mvcc::view::{Collector, Fail, View};
+use crate::mvcc::view::{Collector, Fail, View, needs_values};
 use crate::mvcc::{Locks, Mvcc, RangeAnswer, State};
 use crate::ops::{Op, OpError, OpResult, Range, RangeResult, Revision, Txn};
 use crate::state::StateStore;
@@ -125,7 +125,10 @@ impl Listed<'_> {
     fn fetch<S: StateStore>(self, from: &Shelf<'_, S>) -> Result<Option<Result<RangeResult, OpError>>, StoreError> {
         let mut kvs = Collector::new(self.range, self.rows.len());
         for (place, found) in self.rows {
-            let row = found.fetch(from.store)?;
+            let row = match found {
+                Found::Stored(key) if !needs_values(self.range) => from.store.get_head(&key)?,
+                found @ (Found::Here(_) | Found::Stored(_)) => found.fetch(from.store)?,
+            };
             if row.is_none() && !from.locked {
                 return Ok(None);
             }

@@ -53,14 +53,19 @@ impl<S: StateStore> Mvcc<S> {
     pub fn lost_values(&self) -> Result<Vec<(Bytes, Revision)>, StoreError> {
         let mut lost = Vec::new();
         for source in self.sources() {
-            walk_intact(&self.store, source.slot.lost_span(), |mark, key| {
-                let (state, main) = (self.read(), Slot::parse_lost_key(&mark).unwrap_or_default());
-                let change = state.index.get(&key).and_then(|history| history.at(main));
-                if change.is_some_and(|change| change.place().id.main == main) {
-                    lost.push((Bytes::copy_from_slice(&key), Revision(main)));
-                }
-                Ok(())
-            })?;
+            walk_intact(
+                &self.store,
+                StateStore::scan_uncopied,
+                source.slot.lost_span(),
+                |mark, key| {
+                    let (state, main) = (self.read(), Slot::parse_lost_key(&mark).unwrap_or_default());
+                    let change = state.index.get(&key).and_then(|history| history.at(main));
+                    if change.is_some_and(|change| change.place().id.main == main) {
+                        lost.push((Bytes::copy_from_slice(&key), Revision(main)));
+                    }
+                    Ok(())
+                },
+            )?;
         }
         Ok(lost)
     }
@@ -140,7 +145,7 @@ impl Mvcc<SledStore> {
                 ..slot.rows_from(query.from, late)
             };
             let (mut count, mut is_full) = (0, false);
-            let walked = walk_intact(&self.store, span, |key, stored| {
+            let walked = walk_intact(&self.store, StateStore::scan_uncopied, span, |key, stored| {
                 let (row, len) = decode_stored(self.group, late, stored.clone())?;
                 if count >= COPIES_MAX || bytes >= COPIES_BYTES_MAX {
                     is_full = true;

@@ -151,6 +151,16 @@ impl<S: StateStore> Mvcc<S> {
         change.map_or(0, |change| change.bytes())
     }
 
+    /// How many changes of a key clients have not compacted.
+    #[must_use]
+    pub fn changes_since_compaction(&self, key: &[u8]) -> usize {
+        let state = self.read();
+        let history = state.index.get(key);
+        history.map_or(0, |history| {
+            history.changes.len() - history.prunable(state.record.compacted)
+        })
+    }
+
     fn key_bytes(&self, key: &[u8], at: Option<Revision>) -> u64 {
         let at = at.filter(|at| at.0 > 0).map_or(i64::MAX, |at| at.0);
         let change = self.read().index.get(key).and_then(|history| history.at(at));

@@ -198,6 +198,10 @@ fn sorts(range: &Range) -> bool {
     }
 }
 
+pub(super) fn needs_values(range: &Range) -> bool {
+    !range.keys_only || matches!(range.sort, Some((SortTarget::Value, _)))
+}
+
 /// How many rows a range must fetch: one more than its limit shows whether there are more. Filters and sorting need
 /// all.
 pub(crate) fn rows_wanted(range: &Range) -> usize {
@@ -244,8 +248,7 @@ impl<'r> Collector<'r> {
         place: RowLocation,
         row: Option<Bytes>,
     ) -> Result<(), StoreError> {
-        let needs_value = !self.range.keys_only || matches!(self.range.sort, Some((SortTarget::Value, _)));
-        let (kv, loss) = parse_row(group, place, row, needs_value)?;
+        let (kv, loss) = parse_row(group, place, row, needs_values(self.range))?;
         self.lost.extend(loss.map(|loss| (kv.key.clone(), loss)));
         self.push(kv);
         Ok(())
@@ -270,7 +273,7 @@ impl<'r> Collector<'r> {
         if !passes_filters(self.range, &kv) {
             return;
         }
-        if self.range.keys_only && !matches!(self.range.sort, Some((SortTarget::Value, _))) {
+        if !needs_values(self.range) {
             // The key shares the memory of the value.
             (kv.key, kv.value) = (Bytes::copy_from_slice(&kv.key), Bytes::new());
         }

@@ -2,7 +2,7 @@
 
 use crate::error::StoreError;
 use crate::mvcc::successor;
-use crate::state::{KeySpan, Page, PageLimit, StateStore};
+use crate::state::{KeySpan, PageLimit, StateStore};
 use bytes::Bytes;
 use std::sync::mpsc::sync_channel;
 use std::thread;
@@ -12,12 +12,16 @@ const ALONE_PAGES: usize = 2;
 /// Pages that the second thread may be ahead, with 32 MiB at most.
 const AHEAD_PAGES_MAX: usize = 8;
 
+type Scanned<V> = Result<Vec<(Bytes, V)>, StoreError>;
+/// Reads one page of rows, or of their heads.
+type Scan<S, V> = fn(&S, &KeySpan, PageLimit) -> Scanned<V>;
+
 /// The pages of a span. An error is the last one.
-fn pages<S: StateStore>(store: &S, span: KeySpan) -> impl Iterator<Item = Result<Page, StoreError>> {
+fn pages<S, V>(store: &S, scan: Scan<S, V>, span: KeySpan) -> impl Iterator<Item = Scanned<V>> {
     let mut rest = Some(span);
     std::iter::from_fn(move || {
         let span = rest.take()?;
-        let page = store.scan_uncopied(&span, PageLimit::WALK);
+        let page = scan(store, &span, PageLimit::WALK);
         if let Ok(page) = &page {
             let start = successor(&page.last()?.0);
             rest = Some(KeySpan { start, ..span });
@@ -26,9 +30,9 @@ fn pages<S: StateStore>(store: &S, span: KeySpan) -> impl Iterator<Item = Result
     })
 }
 
-fn visit_all(
-    mut pages: impl Iterator<Item = Result<Page, StoreError>>,
-    visit: &mut impl FnMut(Bytes, Bytes) -> Result<(), StoreError>,
+fn visit_all<V>(
+    mut pages: impl Iterator<Item = Scanned<V>>,
+    visit: &mut impl FnMut(Bytes, V) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
     pages.try_for_each(|page| page?.into_iter().try_for_each(|(key, value)| visit(key, value)))
 }
@@ -38,9 +42,18 @@ fn visit_all(
 pub(crate) fn walk<S: StateStore>(
     store: &S,
     span: KeySpan,
-    mut visit: impl FnMut(Bytes, Bytes) -> Result<(), StoreError>,
+    visit: impl FnMut(Bytes, Bytes) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
-    let mut pages = pages(store, span).peekable();
+    walk_by(store, S::scan_uncopied, span, visit)
+}
+
+fn walk_by<S: StateStore, V: Send>(
+    store: &S,
+    scan: Scan<S, V>,
+    span: KeySpan,
+    mut visit: impl FnMut(Bytes, V) -> Result<(), StoreError>,
+) -> Result<(), StoreError> {
+    let mut pages = pages(store, scan, span).peekable();
     visit_all(pages.by_ref().take(ALONE_PAGES), &mut visit)?;
     if S::READS_AHEAD && pages.peek().is_some() {
         let unread = &mut pages;
@@ -57,15 +70,18 @@ pub(crate) fn walk<S: StateStore>(
 }
 
 /// As [`walk`], around damaged values that can be repaired. Returns the keys that those are stored under.
-pub(crate) fn walk_intact<S: StateStore>(
+pub(crate) fn walk_intact<S: StateStore, V: Send>(
     store: &S,
+    scan: Scan<S, V>,
     span: KeySpan,
-    mut visit: impl FnMut(Bytes, Bytes) -> Result<(), StoreError>,
+    mut visit: impl FnMut(Bytes, V) -> Result<(), StoreError>,
 ) -> Result<Vec<Bytes>, StoreError> {
     let (mut left, mut damaged) = (vec![span], Vec::new());
     while let Some(span) = left.pop() {
         let mut last = None;
-        let walked = walk(store, span.clone(), |key, value| visit(last.insert(key).clone(), value));
+        let walked = walk_by(store, scan, span.clone(), |key, value| {
+            visit(last.insert(key).clone(), value)
+        });
         let Err(StoreError::DamagedValue { span: gap, .. }) = walked else {
             walked?;
             continue;

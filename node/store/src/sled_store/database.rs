@@ -7,7 +7,7 @@ use super::pages::Pages;
 use super::rows::{REGION, parse_region_key};
 use super::value_log::ValueLog;
 use super::write::Writer;
-use super::{SledOptions, ValueFile, guard, io_error, segment_cleaning, sync_dir, watchdog};
+use super::{SledOptions, guard, io_error, segment_cleaning, sync_dir, watchdog};
 use crate::error::StoreError;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -15,13 +15,15 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// How often, and how long apart, to retry while a database that this process has dropped is still closing: sled does
 /// that on its own threads. A second and a half is far more than it takes.
 const CLOSING_TRIES: u32 = 75;
 const CLOSING_PAUSE: Duration = Duration::from_millis(20);
+
+const READ_AHEAD_BYTES: usize = 1 << 20;
 
 /// The end of the name of a snapshot that sled is writing.
 const UNFINISHED: &str = "generating";
@@ -89,6 +91,17 @@ fn open_sled_when_closed(path: &Path, options: SledOptions) -> Result<sled::Db, 
     try_open_sled(path, options)
 }
 
+/// A start visits all leaves, which lie scattered over sled's file. Reading that in order takes the disk far fewer operations.
+/// sled finds out whether an error matters.
+fn read_ahead(path: &Path) {
+    if let Ok(file) = File::open(path.join("db")) {
+        let _ = io::copy(
+            &mut io::BufReader::with_capacity(READ_AHEAD_BYTES, file),
+            &mut io::sink(),
+        );
+    }
+}
+
 fn try_open_sled(path: &Path, options: SledOptions) -> Result<sled::Db, StoreError> {
     guard("open", path, || {
         sled::Config::new()
@@ -101,19 +114,12 @@ fn try_open_sled(path: &Path, options: SledOptions) -> Result<sled::Db, StoreErr
 }
 
 impl Database {
-    /// Opens or creates it.
-    pub(super) fn open(path: &Path, options: SledOptions) -> Result<Self, StoreError> {
-        Self::open_with_values(path, options, None)
-    }
-
-    pub(super) fn open_with_values(
-        path: &Path,
-        options: SledOptions,
-        values: Option<Arc<dyn ValueFile>>,
-    ) -> Result<Self, StoreError> {
+    /// Opens or creates it, with its own value log unless one is given.
+    pub(super) fn open(path: &Path, options: SledOptions, values: Option<ValueLog>) -> Result<Self, StoreError> {
+        read_ahead(path);
         let db = open_sled(path, options)?;
         let waker = FailedWriteWaker::start(&db).map_err(io_error("start a thread for", path))?;
-        let values = ValueLog::open(path, values)?;
+        let values = values.map_or_else(|| ValueLog::open(path), Ok)?;
         // sled has renamed its snapshot, and does not sync the directory. The value log may be new.
         sync_dir(path)?;
         let (tree, dir) = (db.clone(), path.to_owned());
@@ -145,6 +151,10 @@ impl Database {
         };
         database.measure_cache();
         Ok(database)
+    }
+
+    pub(super) fn lock_writer(&self) -> MutexGuard<'_, Writer> {
+        self.writer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn call<T>(

@@ -1,4 +1,5 @@
-//! Rule 8: copies the live rows into a fresh database while reads and writes continue.
+//! Rule 8: copies sled's rows into a fresh database while reads and writes continue. The value log stays: the directory of the copy
+//! gets a second name for its file.
 //!
 //! Rows are copied page by page. No batch is applied while a page is read and written, and batches between pages go to
 //! both databases, so all rows before the cursor are equal in both. At the end the copy is flushed, each of its files
@@ -7,11 +8,10 @@
 
 use super::cache::SCANNED;
 use super::database::Database;
-use super::rows::{Changes, DATA};
-use super::value_log::Wait;
-use super::write::Role;
+use super::write::CHANGE_WEIGHT;
 use super::{BATCH_BYTES, Broken, Inner, SLED_DIR, SledOptions, SledStore, io_error, remove_dir, sync_tree};
 use crate::error::StoreError;
+use sled::IVec;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -41,6 +41,8 @@ pub struct Defragmented {
 pub(super) struct Leftover {
     path: PathBuf,
     replaced: AtomicBool,
+    /// Shared with the database that replaces it.
+    in_use: Arc<()>,
 }
 
 impl Leftover {
@@ -48,6 +50,7 @@ impl Leftover {
         Self {
             path: path.to_owned(),
             replaced: AtomicBool::new(false),
+            in_use: Arc::default(),
         }
     }
 }
@@ -90,8 +93,8 @@ pub(super) fn remove_others(dir: &Path, keep: Option<&Path>) -> Result<(), Store
 }
 
 impl SledStore {
-    /// Copies the live rows into a fresh database and continues with that. This returns the space of deleted rows to
-    /// the volume, which must have room for both databases meanwhile. Runs beside readers and the writer. `go_on` is
+    /// Copies sled's rows into a fresh database and continues with that. This returns the garbage in sled's file to
+    /// the volume, which must have room for both files meanwhile. Runs beside readers and the writer. `go_on` is
     /// asked between pages, for instance whether there is still room.
     ///
     /// # Errors
@@ -120,7 +123,7 @@ impl SledStore {
         let path = inner.dir.join(&name);
         remove_dir(&path)?;
         let copied = self.copy(&old, &path, &name, options, &mut go_on);
-        inner.writer.lock().unwrap_or_else(PoisonError::into_inner).copy = None;
+        self.writing().copy = None;
         match copied {
             Ok((rows, after)) => {
                 old.leftover.replaced.store(true, Ordering::Release);
@@ -150,12 +153,12 @@ impl SledStore {
             path: inner.dir.clone(),
             what,
         };
-        let new = Arc::new(Database::open(path, options)?);
-        new.balance(false)?;
-        inner.writer.lock().unwrap_or_else(PoisonError::into_inner).copy = Some(Arc::clone(&new));
+        fs::create_dir(path).map_err(io_error("create", path))?;
+        let new = Arc::new(Database::open(path, options, Some(old.values.link_into(path)?))?);
+        self.writing().copy = Some(Arc::clone(&new));
         let sync = || new.flush().and_then(|()| sync_tree(path));
         let (mut rows, mut unsynced) = (0, 0);
-        let mut cursor = vec![DATA];
+        let mut cursor = Vec::new();
         loop {
             if unsynced >= SYNC_BYTES {
                 unsynced = 0;
@@ -166,28 +169,31 @@ impl SledStore {
                     "there is not enough room on the volume, or the node is going down",
                 ));
             }
-            let writer = inner.writer.lock().unwrap_or_else(PoisonError::into_inner);
+            let writer = self.writing();
             if writer.copy.is_none() {
                 return Err(stopped("the copy could not be written"));
             }
-            let (page, bytes) = self.call(old, "scan", |old| old.page_from(&cursor))?;
-            let Some((last, _)) = page.0.last_key_value() else {
-                break;
-            };
+            let page = self.call(old, "scan", |old| old.page_from(&cursor))?;
+            let Some((last, _)) = page.last() else { break };
             cursor = [last, &[0][..]].concat();
-            rows += page.0.len() as u64;
-            unsynced += bytes;
-            new.write(&page, Role::Copy)?;
+            rows += page.len() as u64;
+            let (mut batch, mut weight) = (sled::Batch::default(), 0);
+            for (at, row) in page {
+                weight += CHANGE_WEIGHT + row.len();
+                batch.insert(at, row);
+            }
+            unsynced += weight;
+            new.write_copied(batch, weight)?;
         }
         // This flushes and syncs most of the copy while batches are still applied; little is left for the second flush.
         sync()?;
-        let mut writer = inner.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut writer = self.writing();
         if writer.copy.is_none() {
             return Err(stopped("the copy could not be written"));
         }
         sync()?;
         let after = new.size_on_disk()?;
-        if let Err(error) = Self::mark(&inner.dir, name) {
+        if let Err(error) = Self::mark(&inner.dir, name, writer.format) {
             let unchanged = Self::current_dir(&inner.dir).is_ok_and(|present| present.as_ref() == Some(&old.path));
             if !unchanged {
                 // The first reason stays.
@@ -196,25 +202,26 @@ impl SledStore {
             return Err(error);
         }
         writer.copy = None;
+        new.lock_writer()
+            .succeed(&mut old.lock_writer(), Arc::clone(&old.leftover.in_use));
         *inner.current.write().unwrap_or_else(PoisonError::into_inner) = new;
         Ok((rows, after))
     }
 }
 
 impl Database {
-    /// The rows from a key of sled on, as a batch that sets them, and their bytes. The caller keeps the writer out.
-    fn page_from(&self, cursor: &[u8]) -> Result<(Changes, usize), StoreError> {
-        let (mut page, mut bytes) = (Changes::default(), 0);
-        let mut rows = self.call("scan", |db| Ok(db.range(cursor..&[DATA + 1][..])))?;
-        while page.0.len() < PAGE_ROWS
+    /// The rows from a key of sled on. The caller keeps the writer out.
+    fn page_from(&self, cursor: &[u8]) -> Result<Vec<(IVec, IVec)>, StoreError> {
+        let (mut page, mut bytes) = (Vec::new(), 0);
+        let mut rows = self.call("scan", |db| Ok(db.range(cursor..)))?;
+        while page.len() < PAGE_ROWS
             && bytes < PAGE_BYTES
             && let Some((at, row)) = self.call("scan", |_| rows.next().transpose())?
         {
             self.access_again(&at, SCANNED)?;
-            let content = self.content(&at, &row, Wait::Yes)?;
-            bytes += at.len() + content.bytes.len();
-            page.set(at.to_vec(), content.kind, content.bytes);
+            bytes += at.len() + row.len();
+            page.push((at, row));
         }
-        Ok((page, bytes))
+        Ok(page)
     }
 }

@@ -42,19 +42,25 @@ pub fn value_log(input: &[u8]) -> bool {
     read_and_replace(input).is_some()
 }
 
+/// A key of sled in a table of revision rows.
+const REVISION: &[u8] = b"d_group__DslotR";
+
 fn read_and_replace(mut input: &[u8]) -> Option<()> {
     let (row, region, counts) = (take_part(&mut input)?, take_part(&mut input)?, take_part(&mut input)?);
     let mut file = input.to_vec();
     file.resize(4 * PAGE_BYTES as usize, 0);
     let mut pages = Pages::load(file.len() as u64, [(parse_region_key(region)?, counts)])?;
     let (kind, stored) = decode(row)?;
+    if let Some(stored) = super::rows::heads_in(row) {
+        super::heads::decode(&REVISION[1..], stored, |_| true)?;
+    }
     let content = match stored {
         Stored::Inline(bytes) => bytes.to_vec(),
         Stored::Chunked(..) => return Some(()),
         Stored::Logged(Pointer { extent, .. }) => {
             let value = file.get(extent.offset as usize..extent.end() as usize);
             let pointer = Pointer::new(extent, value.unwrap_or_default());
-            let log = ValueLog::open(Path::new(""), Some(Arc::new(ReadOnlyFile(file)))).ok()?;
+            let log = ValueLog::in_file(Path::new(""), Arc::new(ReadOnlyFile(file)));
             let read = log.read(pointer, Wait::Yes);
             let added = pages.allocate(&[super::pages::Placement::Dense(300)]);
             let page = (added[0].offset / PAGE_BYTES) as usize;
@@ -76,6 +82,7 @@ fn read_and_replace(mut input: &[u8]) -> Option<()> {
 mod tests {
     use super::*;
     use crate::fuzz::{join_parts, seeded};
+    use crate::sled_store::StoreFormat;
     use crate::sled_store::pages::Extent;
     use crate::sled_store::rows::{Content, region_key};
 
@@ -101,10 +108,15 @@ mod tests {
             };
             seeds.extend([
                 input(&content.inline_row(), &[]),
-                input(&content.logged_row(pointer), &bytes),
+                input(&content.logged_row(REVISION, pointer, StoreFormat::Previous), &bytes),
+                input(&content.logged_row(REVISION, pointer, StoreFormat::Current), &bytes),
             ]);
             for (offset, len) in [(u64::MAX, 1), (0, u32::MAX)] {
-                let beyond = content.logged_row(Pointer::new(Extent { offset, len }, &[]));
+                let beyond = content.logged_row(
+                    REVISION,
+                    Pointer::new(Extent { offset, len }, &[]),
+                    StoreFormat::Previous,
+                );
                 assert!(!value_log(&input(&beyond, &bytes)));
             }
         }

@@ -10,11 +10,12 @@
 //! A row that points into the value log contains the checksum of its value, so the sum covers the values too.
 
 use super::cache::SCANNED;
+use super::census::{RowCensus, RowSpace};
 use super::database::Database;
 use super::watchdog;
 use crate::error::StoreError;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError};
 
 pub(super) const LEDGER_KEY: &[u8] = b"l";
 
@@ -61,9 +62,9 @@ impl RowLedger {
 }
 
 impl Database {
-    /// Counts all rows. Returns their ledger, and the stored one.
-    fn count_rows(&self, progress: &AtomicU64) -> Result<(RowLedger, Option<RowLedger>), StoreError> {
-        let (mut counted, mut stored) = (RowLedger::default(), None);
+    /// Counts all rows. Returns their ledger, the stored one, and their census.
+    fn count_rows(&self, progress: &AtomicU64) -> Result<(RowLedger, Option<RowLedger>, RowCensus), StoreError> {
+        let (mut counted, mut stored, mut census) = (RowLedger::default(), None, RowCensus::default());
         let mut rows = self.call("scan", |db| Ok(db.iter()))?;
         while let Some((at, row)) = self.call("scan", |_| rows.next().transpose())? {
             progress.fetch_add(1, Ordering::Relaxed);
@@ -75,15 +76,16 @@ impl Database {
                 stored = RowLedger::decode(&row);
             } else {
                 counted.add(&at, &row);
+                census.add(RowSpace::of(&at, &row));
             }
         }
-        Ok((counted, stored))
+        Ok((counted, stored, census))
     }
 
     /// Compares all rows with the ledger. A database that is new or of an earlier format gets its first one, durably.
     pub(super) fn balance(self: &Arc<Self>, has_ledger: bool) -> Result<(), StoreError> {
         let database = Arc::clone(self);
-        let (counted, stored) = watchdog::run(&self.path, move |progress| database.count_rows(progress))?;
+        let (counted, stored, census) = watchdog::run(&self.path, move |progress| database.count_rows(progress))?;
         if !has_ledger {
             self.call("write", |db| db.insert(LEDGER_KEY, counted.encode()))?;
             self.flush()?;
@@ -96,7 +98,8 @@ impl Database {
             let path = self.path.clone();
             return Err(StoreError::Damaged { path, what });
         }
-        self.writer.lock().unwrap_or_else(PoisonError::into_inner).ledger = counted;
+        let writer = &mut *self.lock_writer();
+        (writer.ledger, writer.census) = (counted, census);
         Ok(())
     }
 }

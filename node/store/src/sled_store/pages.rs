@@ -13,6 +13,8 @@ use std::ops::Range;
 pub(super) const PAGE_BYTES: u64 = 4 << 10;
 /// Pages whose counts are stored in one row. A batch of scattered removals writes a row for each, so a row must be small.
 const REGION_PAGES: usize = 128;
+/// The pages of one region are a segment, which is the unit of cleaning.
+pub(super) const SEGMENT_BYTES: u64 = REGION_PAGES as u64 * PAGE_BYTES;
 
 /// The unused rest of a value's own pages is at most so much of its length.
 pub const PADDING_PERCENT_MAX: u64 = 40;
@@ -55,6 +57,10 @@ impl Extent {
         self.offset + u64::from(self.len)
     }
 
+    pub(super) fn segments(self) -> Range<u64> {
+        self.offset / SEGMENT_BYTES..self.end().div_ceil(SEGMENT_BYTES)
+    }
+
     fn pages(self) -> Range<usize> {
         page_count(self.offset - self.offset % PAGE_BYTES)..page_count(self.end())
     }
@@ -63,6 +69,10 @@ impl Extent {
 /// Pages that so many bytes need.
 fn page_count(bytes: u64) -> usize {
     usize::try_from(bytes.div_ceil(PAGE_BYTES)).expect("invariant: the counts of all pages fit in memory")
+}
+
+fn bytes_in_use(counts: &[u8]) -> u64 {
+    counts.iter().filter(|count| **count > 0).count() as u64 * PAGE_BYTES
 }
 
 /// What a batch has changed of the counts.
@@ -120,6 +130,36 @@ impl Pages {
         }
         self.place(&mut dense);
         extents
+    }
+
+    /// Reserves one run for values that are moved. In gaps, they would waste the end of each, and lie apart.
+    pub(super) fn allocate_run(&mut self, lens: &[u32]) -> Vec<Extent> {
+        let pages = page_count(lens.iter().copied().map(u64::from).sum());
+        if pages == 0 {
+            return Vec::new();
+        }
+        let run = self.take_run(pages, pages, true);
+        self.add_run(run.start + pages..run.end);
+        let mut end = run.start as u64 * PAGE_BYTES;
+        let place = |&len: &u32| {
+            let offset = end;
+            end += u64::from(len);
+            Extent { offset, len }
+        };
+        lens.iter().map(place).collect()
+    }
+
+    /// Bytes of a segment's pages that have values.
+    pub(super) fn kept_bytes(&self, segment: u64) -> u64 {
+        let counts = usize::try_from(segment)
+            .ok()
+            .and_then(|segment| self.counts.chunks(REGION_PAGES).nth(segment));
+        counts.map_or(0, bytes_in_use)
+    }
+
+    /// The same of the whole file.
+    pub(super) fn all_kept_bytes(&self) -> u64 {
+        bytes_in_use(&self.counts)
     }
 
     /// Lays values behind each other, run by run.

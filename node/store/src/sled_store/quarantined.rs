@@ -1,7 +1,7 @@
 //! Rule 4: the damaged stores that were moved away.
 
 use super::database::Database;
-use super::{QUARANTINE, SledOptions, SledStore, io_error, remove_dir};
+use super::{QUARANTINE, SledOptions, SledStore, StoreFormat, io_error, remove_dir};
 use crate::error::StoreError;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -24,11 +24,11 @@ impl SledStore {
         let Some((_, path)) = list(&self.0.dir)?.pop_last() else {
             return Ok(None);
         };
-        let database = Arc::new(Database::open(&path, options)?);
+        let database = Arc::new(Database::open(&path, options, None)?);
         database.balance(true)?;
         // The lock of this store covers it.
         let unlocked = File::open(&path).map_err(io_error("open", &path))?;
-        Ok(Some(Self::of(&path, database, unlocked)))
+        Ok(Some(Self::of(&path, database, StoreFormat::Current, unlocked)))
     }
 
     /// Deletes the stores in quarantine.

@@ -2,13 +2,14 @@
 
 use super::cache::{READ, SCANNED};
 use super::database::Database;
-use super::rows::{Content, DATA, Kind, Stored, chunk_key, data_key, decode};
+use super::heads;
+use super::rows::{Content, DATA, Kind, Stored, chunk_key, data_key, decode, heads_in};
 use super::value_log::Wait;
 use crate::error::StoreError;
 use crate::mem::fill_page;
 use crate::mvcc::layout::repairable_table;
 use crate::pack;
-use crate::state::{KeySpan, Order, Page, PageLimit};
+use crate::state::{KeySpan, Order, Page, PageLimit, RowHead};
 use bytes::Bytes;
 use sled::IVec;
 use std::sync::{Arc, PoisonError};
@@ -101,9 +102,45 @@ impl Database {
         }
     }
 
-    pub(super) fn scan(&self, span: &KeySpan, order: Order, limit: PageLimit, cut: Cut) -> Result<Page, StoreError> {
+    /// The wanted heads of the rows that are stored in this one.
+    pub(super) fn unfold_heads(
+        &self,
+        at: &[u8],
+        row: &IVec,
+        is_wanted: impl Fn(&[u8]) -> bool,
+    ) -> Result<Vec<(Bytes, RowHead)>, StoreError> {
+        if let Some(stored) = heads_in(row).filter(|stored| !stored.is_empty()) {
+            return heads::decode(&at[1..], stored, is_wanted).ok_or_else(|| self.damaged("broken heads", at));
+        }
+        let rows = self.unfold(at, row, Bytes::slice_ref)?.into_iter();
+        let wanted = rows.filter(|(key, _)| is_wanted(key));
+        Ok(wanted
+            .map(|(key, row)| (key.clone(), RowHead::of(&key, &row)))
+            .collect())
+    }
+
+    pub(super) fn get_head(&self, key: &[u8], wait: Wait) -> Result<Option<Bytes>, StoreError> {
+        let at = data_key(key);
+        self.access_again(&at, READ)?;
+        match self.holder(&at)? {
+            Some((first, row)) if heads_in(&row).is_some_and(|stored| !stored.is_empty()) => {
+                let found = self.unfold_heads(&first, &row, |own| own == key)?.pop();
+                Ok(found.map(|(_, head)| head.bytes))
+            }
+            Some(_) | None => Ok(self.get(key, wait)?.map(|row| RowHead::of(key, &row).bytes)),
+        }
+    }
+
+    /// `unfold` gives what is stored in one row of sled.
+    pub(super) fn scan<V: AsRef<[u8]>>(
+        &self,
+        span: &KeySpan,
+        order: Order,
+        limit: PageLimit,
+        unfold: impl Fn(&[u8], &IVec) -> Result<Vec<(Bytes, V)>, StoreError>,
+    ) -> Result<Vec<(Bytes, V)>, StoreError> {
         if span.is_empty() {
-            return Ok(Page::new());
+            return Ok(Vec::new());
         }
         let _pinned = self.pin();
         let start = data_key(&span.start);
@@ -126,7 +163,7 @@ impl Database {
         let rows = stored.flat_map(|stored| {
             let unfolded = stored.and_then(|(at, row)| {
                 self.access_again(&at, SCANNED)?;
-                self.unfold(&at, &row, cut)
+                unfold(&at, &row)
             });
             let (rows, error) = match unfolded {
                 Ok(mut rows) => {

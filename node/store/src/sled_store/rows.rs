@@ -5,6 +5,7 @@
 //!                       tag 2 | entries                              a pack, see `pack.rs`
 //!                       tag 3 | offset u64 | length u32 | CRC u32    a value in the value log
 //!                       tag 4 | the same                             a pack in the value log
+//!                       tag 5 or 6 | the same | heads                as 3 or 4, of revision rows; see `heads.rs`
 //! 'p' region u64        the counts of a region's pages, see `pages.rs`
 //! 'l'                   the count and the hash of all other rows, see `ledger.rs`
 //! ```
@@ -16,9 +17,10 @@
 //! 'c' key | number u32  a chunk
 //! ```
 
-use super::INLINE_BYTES_MAX;
 use super::pages::Extent;
 use super::value_log::Pointer;
+use super::{INLINE_BYTES_MAX, StoreFormat, heads};
+use crate::mvcc::layout::is_revision_key;
 use crate::pack;
 use bytes::{Buf, BufMut, Bytes};
 use std::collections::BTreeMap;
@@ -33,13 +35,17 @@ const INLINE: u8 = 0;
 const CHUNKED: u8 = 1;
 const LOGGED_VALUE: u8 = 3;
 const LOGGED_PACK: u8 = 4;
+const HEADED_VALUE: u8 = 5;
+const HEADED_PACK: u8 = 6;
+
+const POINTER_BYTES: usize = 16;
 
 const CHUNK_BYTES: usize = 6 << 10;
-/// Largest pack. A read of one row reads and checks its whole pack, and a start reads one row of sled for each pack.
+/// Largest pack. A read of one value reads and checks its whole pack, and a start reads one row of sled for each pack.
 const PACK_BYTES: usize = INLINE_BYTES_MAX;
 
 /// Largest value or pack that always stays in sled: a pointer and a system call for each read would cost more.
-const SMALL_BYTES_MAX: usize = 256;
+pub(super) const SMALL_BYTES_MAX: usize = 256;
 /// A batch with fewer bytes stays in sled, which saves a sync. A member with many shards writes many small batches, and applies
 /// no entries while it syncs.
 const LOGGED_BYTES_MIN: usize = 16 << 10;
@@ -65,14 +71,24 @@ impl Content {
         }
     }
 
-    pub(super) fn logged_row(&self, pointer: Pointer) -> Vec<u8> {
-        let mut row = vec![match self.kind {
-            Kind::Value => LOGGED_VALUE,
-            Kind::Pack => LOGGED_PACK,
+    /// The row of sled at `at` that points to it. Heads that are too long for sled are left out, and read from the value log.
+    pub(super) fn logged_row(&self, at: &[u8], pointer: Pointer, format: StoreFormat) -> Vec<u8> {
+        let has_heads = format == StoreFormat::Current && is_of_revisions(at);
+        let mut row = vec![match (self.kind, has_heads) {
+            (Kind::Value, false) => LOGGED_VALUE,
+            (Kind::Pack, false) => LOGGED_PACK,
+            (Kind::Value, true) => HEADED_VALUE,
+            (Kind::Pack, true) => HEADED_PACK,
         }];
         row.put_u64_le(pointer.extent.offset);
         row.put_u32_le(pointer.extent.len);
         row.put_u32_le(pointer.checksum);
+        if has_heads {
+            heads::encode(&at[1..], self, &mut row);
+        }
+        if row.len() > INLINE_BYTES_MAX {
+            row.truncate(1 + POINTER_BYTES);
+        }
         row
     }
 }
@@ -92,13 +108,17 @@ pub(super) fn decode(row: &[u8]) -> Option<(Kind, Stored<'_>)> {
     Some(match (tag, rest.len()) {
         (INLINE, _) => (Kind::Value, Stored::Inline(rest)),
         (pack::PACKED, _) => (Kind::Pack, Stored::Inline(row)),
-        (LOGGED_VALUE | LOGGED_PACK, 16) => {
+        (LOGGED_VALUE | LOGGED_PACK, POINTER_BYTES) | (HEADED_VALUE | HEADED_PACK, POINTER_BYTES..) => {
             let (offset, len, checksum) = (rest.get_u64_le(), rest.get_u32_le(), rest.get_u32_le());
             // No file is longer.
             i64::try_from(offset).ok()?.checked_add(len.into())?;
             let (extent, kind) = (
                 Extent { offset, len },
-                if tag == LOGGED_PACK { Kind::Pack } else { Kind::Value },
+                if matches!(tag, LOGGED_PACK | HEADED_PACK) {
+                    Kind::Pack
+                } else {
+                    Kind::Value
+                },
             );
             (kind, Stored::Logged(Pointer { extent, checksum }))
         }
@@ -109,6 +129,17 @@ pub(super) fn decode(row: &[u8]) -> Option<(Kind, Stored<'_>)> {
         }
         _ => return None,
     })
+}
+
+/// `None` if the row has no place for heads.
+pub(super) fn heads_in(row: &[u8]) -> Option<&[u8]> {
+    row.get(1 + POINTER_BYTES..)
+        .filter(|_| matches!(row[0], HEADED_VALUE | HEADED_PACK))
+}
+
+/// Whether the row of sled at a key holds revision rows.
+pub(super) fn is_of_revisions(at: &[u8]) -> bool {
+    at.strip_prefix(&[DATA]).is_some_and(is_revision_key)
 }
 
 pub(super) fn data_key(key: &[u8]) -> Vec<u8> {
@@ -128,14 +159,19 @@ pub(super) fn chunk_key(at: &[u8], number: u32) -> Vec<u8> {
     [&[CHUNK], &at[1..], &number.to_be_bytes()].concat()
 }
 
-/// The changes of a batch, by their keys in sled. `None` removes a row.
+/// The changes of a batch, by their keys in sled.
 #[derive(Default)]
-pub(super) struct Changes(pub(super) BTreeMap<Vec<u8>, Option<Content>>);
+pub(super) struct Changes {
+    /// `None` removes a row.
+    pub(super) rows: BTreeMap<Vec<u8>, Option<Content>>,
+    /// New rows of sled for values that keep their place in the value log.
+    pub(super) repointed: Vec<(Vec<u8>, Vec<u8>)>,
+}
 
 impl Changes {
     /// Values and packs above so many bytes go to the value log. In a small batch none do, if sled can keep them all.
     pub(super) fn inline_bytes_max(&self) -> usize {
-        let lens = self.0.values().flatten().map(|content| content.bytes.len());
+        let lens = self.rows.values().flatten().map(|content| content.bytes.len());
         let larger = lens.filter(|len| *len > SMALL_BYTES_MAX);
         if larger.clone().sum::<usize>() < LOGGED_BYTES_MIN && larger.max() <= Some(INLINE_BYTES_MAX) {
             INLINE_BYTES_MAX
@@ -145,11 +181,11 @@ impl Changes {
     }
 
     pub(super) fn set(&mut self, at: Vec<u8>, kind: Kind, bytes: Bytes) {
-        self.0.insert(at, Some(Content { kind, bytes }));
+        self.rows.insert(at, Some(Content { kind, bytes }));
     }
 
     pub(super) fn remove(&mut self, at: Vec<u8>) {
-        self.0.insert(at, None);
+        self.rows.insert(at, None);
     }
 
     pub(super) fn put(&mut self, key: &[u8], value: Bytes) {

@@ -10,7 +10,6 @@ use super::SledStore;
 use super::backlog::log_end;
 use super::database::Database;
 use crate::error::StoreError;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
 /// The tree of that leaf. It holds no state, and a database that was never cleaned lacks it.
@@ -84,7 +83,7 @@ impl SledStore {
 
 impl Database {
     fn clean_slice(&self, progress: &mut CleaningProgress) -> Result<(), StoreError> {
-        let writer = &mut *self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let writer = &mut *self.lock_writer();
         self.call("clean segments", |db| {
             let (tree, log) = (db.open_tree(TREE)?, &db.context.pagecache.log);
             writer.backlog.wait_for_room(log, 1)?;

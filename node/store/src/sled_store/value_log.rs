@@ -2,8 +2,8 @@
 //!
 //! sled writes a whole leaf again when it splits it, and after every ten changes. So it writes each byte about four
 //! times, keeps it in its cache, and reads it again at the next start. The value log writes it once, and the kernel
-//! caches it. The idea is WiscKey's (Lu et al., FAST 2016). Here free pages are used again, as in etcd's bbolt, so no
-//! value has to be moved.
+//! caches it. The idea is WiscKey's (Lu et al., FAST 2016). Here free pages are used again, as in etcd's bbolt, so few
+//! values have to be moved.
 
 use super::io_error;
 use super::pages::{Extent, PAGE_BYTES};
@@ -48,16 +48,40 @@ const TRUSTED_BYTES_MAX: u32 = 1 << 20;
 pub(super) struct ValueLog {
     file: Arc<dyn ValueFile>,
     path: PathBuf,
+    /// Whether `path` names the file.
+    is_named: bool,
 }
 
 impl ValueLog {
-    /// Opens or creates it, unless it is `given`. The caller syncs the directory.
-    pub(super) fn open(dir: &Path, given: Option<Arc<dyn ValueFile>>) -> Result<Self, StoreError> {
+    /// Opens or creates it. The caller syncs the directory.
+    pub(super) fn open(dir: &Path) -> Result<Self, StoreError> {
         let path = dir.join(FILE);
-        let file = given
-            .map_or_else(|| value_file::open(&path), Ok)
-            .map_err(io_error("open", &path))?;
-        Ok(Self { file, path })
+        let file = value_file::open(&path).map_err(io_error("open", &path))?;
+        Ok(Self {
+            file,
+            path,
+            is_named: true,
+        })
+    }
+
+    /// One in a file that is not in the directory.
+    pub(super) fn in_file(dir: &Path, file: Arc<dyn ValueFile>) -> Self {
+        let path = dir.join(FILE);
+        Self {
+            file,
+            path,
+            is_named: false,
+        }
+    }
+
+    /// The same file, as that of another database. The caller syncs the directory.
+    pub(super) fn link_into(&self, dir: &Path) -> Result<Self, StoreError> {
+        let mut linked = Self::in_file(dir, Arc::clone(&self.file));
+        if self.is_named {
+            std::fs::hard_link(&self.path, &linked.path).map_err(io_error("link", &linked.path))?;
+            linked.is_named = true;
+        }
+        Ok(linked)
     }
 
     pub(super) fn len(&self) -> Result<u64, StoreError> {

@@ -1,6 +1,6 @@
 //! Rule 4: finds damage in rows that a start does not read.
 //!
-//! A start reads only the values that are newer than the saved index. A scrub reads the others in the background. A
+//! A start reads no values of revision rows that have heads. A scrub reads them in the background. A
 //! call that finds damage leaves a file, and the next `open` reads all rows.
 
 use super::cache::SCANNED;

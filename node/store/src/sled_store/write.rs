@@ -4,15 +4,17 @@
 //! write that at any moment. And a page of the value log is used again only after the batch that removed its last value
 //! is durable, and all reads that began before that batch have ended.
 
-use super::FLUSH_BYTES;
 use super::backlog::{self, Backlog};
+use super::census::{RowCensus, RowSpace};
 use super::database::Database;
 use super::ledger::{LEDGER_KEY, RowLedger};
 use super::pages::{Extent, Pages, Placement};
 use super::removal::SLED_PARTS;
-use super::rows::{Changes, Content, Kind, Stored, chunk_key, region_key};
+use super::rows::{Changes, Content, Kind, SMALL_BYTES_MAX, Stored, chunk_key, region_key};
 use super::value_log::Pointer;
+use super::{FLUSH_BYTES, INLINE_BYTES_MAX, StoreFormat, Writing};
 use crate::error::StoreError;
+use crate::mvcc::layout::is_read_at_start;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, PoisonError};
@@ -20,12 +22,12 @@ use std::sync::{Arc, PoisonError};
 /// Weight of any change of one of sled's rows, beside the row itself. sled writes the leaf again after every ten changes.
 pub(super) const CHANGE_WEIGHT: usize = 64;
 
-/// Whether a crash can leave a database in use.
+/// Who writes a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Role {
-    InUse,
-    /// A defragmentation syncs all files of its copy before it uses it.
-    Copy,
+    Caller,
+    /// Its values have outlived their neighbours, and go to the value log in one run.
+    Cleaner,
 }
 
 /// Pages that a batch has left without values.
@@ -40,7 +42,8 @@ struct Retired {
 /// State of the writing side.
 pub(super) struct Writer {
     pub(super) ledger: RowLedger,
-    pages: Pages,
+    pub(super) census: RowCensus,
+    pub(super) pages: Pages,
     /// Oldest first. Short, because sled has few batches queued (rule 11), and a read ends after one page of rows.
     retired: VecDeque<Retired>,
     pub(super) backlog: Backlog,
@@ -54,12 +57,26 @@ impl Writer {
     pub(super) fn new(pages: Pages) -> Self {
         Self {
             ledger: RowLedger::default(),
+            census: RowCensus::default(),
             pages,
             retired: VecDeque::new(),
             backlog: Backlog::default(),
             unflushed: 0,
             in_doubt: false,
         }
+    }
+
+    /// Takes the value log over from the writer of a database whose rows this one has, durably. No page is reused while `reads` is
+    /// shared: a read of that database sees no later batch.
+    pub(super) fn succeed(&mut self, old: &mut Self, reads: Arc<()>) {
+        (self.ledger, self.in_doubt) = (old.ledger, old.in_doubt);
+        self.census = std::mem::take(&mut old.census);
+        self.pages = std::mem::take(&mut old.pages);
+        self.retired.push_back(Retired {
+            pages: old.retired.drain(..).flat_map(|retired| retired.pages).collect(),
+            end: 0,
+            readers: reads,
+        });
     }
 
     /// `durable` is the position up to which sled's log is on disk.
@@ -81,6 +98,8 @@ struct Rows {
     weight: usize,
     /// As it is after the batch.
     ledger: RowLedger,
+    added: Vec<RowSpace>,
+    removed: Vec<RowSpace>,
 }
 
 impl Rows {
@@ -90,6 +109,7 @@ impl Rows {
         match row {
             Some(row) => {
                 self.ledger.add(at, &row);
+                self.added.push(RowSpace::of(at, &row));
                 self.batch.insert(at, row);
             }
             None => self.batch.remove(at),
@@ -99,8 +119,8 @@ impl Rows {
 
 impl Database {
     /// Applies a batch. Returns whether it has flushed the batches before.
-    pub(super) fn write(&self, changes: &Changes, role: Role) -> Result<bool, StoreError> {
-        let writer = &mut *self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(super) fn write(&self, changes: &Changes, role: Role, writing: &mut Writing) -> Result<bool, StoreError> {
+        let writer = &mut *self.lock_writer();
         if writer.in_doubt {
             return Err(StoreError::Io {
                 action: "apply a batch to",
@@ -112,21 +132,27 @@ impl Database {
 
         let (mut rows, mut logged, mut removed) = (Rows::default(), Vec::new(), Vec::new());
         rows.ledger = writer.ledger;
-        let inline_bytes_max = changes.inline_bytes_max();
-        for (at, content) in &changes.0 {
+        let inline_bytes_max = match role {
+            Role::Caller => changes.inline_bytes_max(),
+            Role::Cleaner => SMALL_BYTES_MAX,
+        };
+        let is_logged = |at: &[u8], content: &Content| {
+            let is_kept = content.kind == Kind::Value && is_read_at_start(&at[1..]);
+            content.bytes.len() > if is_kept { INLINE_BYTES_MAX } else { inline_bytes_max }
+        };
+        for (at, content) in &changes.rows {
             removed.extend(self.replace(at, &mut rows)?);
             match content {
-                Some(content) if content.bytes.len() > inline_bytes_max => logged.push((&at[..], content)),
+                Some(content) if is_logged(at, content) => logged.push((&at[..], content)),
                 content => rows.set(at, content.as_ref().map(Content::inline_row)),
             }
         }
-        let added = self.log(&mut writer.pages, &logged, role, &mut rows)?;
-        let flushes = writer.unflushed > 0 && writer.unflushed + rows.weight > FLUSH_BYTES;
-        if flushes {
-            self.flush()?;
-            self.measure_cache();
-            writer.unflushed = 0;
+        for (at, row) in &changes.repointed {
+            self.uncount(at, &mut rows)?;
+            rows.set(at, Some(row.clone()));
         }
+        let added = self.log(&mut writer.pages, &logged, role, writing.format, &mut rows)?;
+        let flushes = self.flush_before(writer, rows.weight)?;
 
         writer.in_doubt = true;
         let counted = writer.pages.count(&added, &removed);
@@ -138,9 +164,13 @@ impl Database {
         }
         rows.batch.insert(LEDGER_KEY, rows.ledger.encode());
         writer.ledger = rows.ledger;
-        writer.unflushed += rows.weight;
-        let end = self.call("apply a batch", |db| writer.backlog.apply(db, rows.batch, rows.weight))?;
+        rows.removed.into_iter().for_each(|row| writer.census.subtract(row));
+        rows.added.into_iter().for_each(|row| writer.census.add(row));
+        // The copy is not in use yet: if either batch fails, it is given up.
+        let copy = writing.copy.take().map(|copy| (copy, rows.batch.clone()));
+        let end = self.apply_rows(writer, rows.batch, rows.weight)?;
         writer.in_doubt = false;
+        writing.copy = copy.and_then(|(copy, batch)| copy.write_copied(batch, rows.weight).is_ok().then_some(copy));
 
         if !counted.unused.is_empty() {
             let readers = std::mem::take(&mut *self.readers.lock().unwrap_or_else(PoisonError::into_inner));
@@ -150,10 +180,34 @@ impl Database {
         Ok(flushes)
     }
 
+    /// Applies rows of another database as they are.
+    pub(super) fn write_copied(&self, batch: sled::Batch, weight: usize) -> Result<(), StoreError> {
+        let writer = &mut *self.lock_writer();
+        self.flush_before(writer, weight)?;
+        self.apply_rows(writer, batch, weight).map(drop)
+    }
+
+    /// Flushes if too much would wait with a further batch, and says whether it did.
+    fn flush_before(&self, writer: &mut Writer, weight: usize) -> Result<bool, StoreError> {
+        let flushes = writer.unflushed > 0 && writer.unflushed + weight > FLUSH_BYTES;
+        if flushes {
+            self.flush()?;
+            self.measure_cache();
+            writer.unflushed = 0;
+        }
+        Ok(flushes)
+    }
+
+    /// Returns the end of the batch in sled's log.
+    fn apply_rows(&self, writer: &mut Writer, batch: sled::Batch, weight: usize) -> Result<sled::Lsn, StoreError> {
+        writer.unflushed += weight;
+        self.call("apply a batch", |db| writer.backlog.apply(db, batch, weight))
+    }
+
     /// Gives the free pages of one region back to the file system. `false` if none were left.
     pub(super) fn release_some(&self) -> Result<bool, StoreError> {
         // No batch may take these pages meanwhile.
-        let writer = &mut *self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let writer = &mut *self.lock_writer();
         writer.free_retired(backlog::durable(&self.db));
         let Some(free) = writer.pages.next_unreleased() else {
             return Ok(false);
@@ -165,7 +219,10 @@ impl Database {
 
     /// Takes the row that is at a key now out of the ledger, and returns it.
     fn uncount(&self, at: &[u8], rows: &mut Rows) -> Result<Option<sled::IVec>, StoreError> {
-        Ok(self.row(at)?.inspect(|row| rows.ledger.subtract(at, row)))
+        Ok(self.row(at)?.inspect(|row| {
+            rows.ledger.subtract(at, row);
+            rows.removed.push(RowSpace::of(at, row));
+        }))
     }
 
     /// Prepares the end of the row that is at a key now. Returns its place in the value log, if it has one.
@@ -193,25 +250,30 @@ impl Database {
         pages: &mut Pages,
         logged: &[(&[u8], &Content)],
         role: Role,
+        format: StoreFormat,
         rows: &mut Rows,
     ) -> Result<Vec<Extent>, StoreError> {
-        let placement = |content: &Content| {
-            let len = u32::try_from(content.bytes.len()).expect("invariant: values are below 4 GiB");
-            // Packs mostly go in the order in which they came, and a copy may be short of room.
-            if content.kind == Kind::Value && role == Role::InUse {
-                Placement::of_replaceable(len)
-            } else {
-                Placement::Dense(len)
-            }
+        let len = |content: &Content| u32::try_from(content.bytes.len()).expect("invariant: values are below 4 GiB");
+        let placement = |content: &Content| match content.kind {
+            Kind::Value => Placement::of_replaceable(len(content)),
+            // Packs mostly go in the order in which they came.
+            Kind::Pack => Placement::Dense(len(content)),
         };
-        let extents = pages.allocate(&logged.iter().map(|(_, content)| placement(content)).collect::<Vec<_>>());
+        let contents = logged.iter().map(|(_, content)| *content);
+        let extents = match role {
+            Role::Caller => pages.allocate(&Vec::from_iter(contents.map(placement))),
+            Role::Cleaner => pages.allocate_run(&Vec::from_iter(contents.map(len))),
+        };
         let mut values = Vec::with_capacity(logged.len());
         for (&extent, (at, content)) in extents.iter().zip(logged) {
-            rows.set(at, Some(content.logged_row(Pointer::new(extent, &content.bytes))));
+            rows.set(
+                at,
+                Some(content.logged_row(at, Pointer::new(extent, &content.bytes), format)),
+            );
             values.push((extent, &content.bytes));
         }
         values.sort_unstable_by_key(|(extent, _)| extent.offset);
-        let syncs = role == Role::InUse && !values.is_empty();
+        let syncs = !values.is_empty();
         let written = self
             .values
             .write(&values)
@@ -234,7 +296,7 @@ mod tests {
 
     fn open() -> (tempfile::TempDir, Database) {
         let dir = tempfile::tempdir().unwrap();
-        let database = Database::open(dir.path(), SledOptions { cache_bytes: 8 << 20 }).unwrap();
+        let database = Database::open(dir.path(), SledOptions { cache_bytes: 8 << 20 }, None).unwrap();
         (dir, database)
     }
 
@@ -242,7 +304,7 @@ mod tests {
     fn overwrite(database: &Database, byte: u8) -> u64 {
         let mut changes = Changes::default();
         changes.put(b"key", Bytes::from(vec![byte; VALUE_BYTES]));
-        database.write(&changes, Role::InUse).unwrap();
+        database.write(&changes, Role::Caller, &mut Writing::default()).unwrap();
         database.flush().unwrap();
         database.values.len().unwrap() / VALUE_BYTES as u64
     }
@@ -278,6 +340,27 @@ mod tests {
     }
 
     #[test]
+    fn no_page_is_reused_while_a_read_has_the_database_before_a_defragmentation() {
+        use crate::{Batch, SledStore, StateStore};
+        let (dir, options) = (tempfile::tempdir().unwrap(), SledOptions { cache_bytes: 8 << 20 });
+        let store = SledStore::open(dir.path(), options).unwrap().0;
+        let overwrite = |byte: u8| {
+            let mut batch = Batch::default();
+            batch.put("key", vec![byte; VALUE_BYTES]);
+            store.apply(batch).unwrap();
+            store.checkpoint().unwrap();
+            store.current().values.len().unwrap() / VALUE_BYTES as u64
+        };
+        overwrite(1);
+        let old = store.current();
+        store.defragment(options, || true).unwrap();
+        assert_eq!([2, 3, 4].map(overwrite), [2, 3, 4]);
+        assert_eq!(old.get(b"key", Wait::Yes).unwrap().unwrap(), vec![1; VALUE_BYTES]);
+        drop(old);
+        assert_eq!([5, 6, 7].map(overwrite), [4, 4, 4]);
+    }
+
+    #[test]
     fn a_value_in_the_chunks_of_version_2_is_read_and_goes_with_all_of_them() {
         let (_dir, database) = open();
         let (value, at) = (vec![7; 7_000], data_key(b"key"));
@@ -288,7 +371,7 @@ mod tests {
 
         let mut changes = Changes::default();
         changes.remove(at);
-        database.write(&changes, Role::InUse).unwrap();
+        database.write(&changes, Role::Caller, &mut Writing::default()).unwrap();
         let keys: Vec<_> = database.db.iter().keys().map(Result::unwrap).collect();
         assert_eq!(keys, [LEDGER_KEY]);
     }

@@ -302,7 +302,7 @@ fn too_few_members(desired: &ValidatedLayout, layout: &LayoutStatus) -> Option<S
 /// Why a full keyspace refuses puts, with the next step. It does not name the bytes that the keyspace holds: they change all the
 /// time, and each change of a status is a write to the API server.
 fn refusal(present: &KeyspaceStatus, held: &[KeyspaceCondition]) -> String {
-    if held.contains(&KeyspaceCondition::OverMemoryShare) {
+    if held.contains(&KeyspaceCondition::OverShare) {
         return format!("keyspace {} refuses puts: {}", present.name, present.message);
     }
     format!(

@@ -1,4 +1,4 @@
-//! What all keyspaces together hold of the member's watches, connections and key index, and the share of each
+//! What all keyspaces together hold of the member's watches, connections, key index and volume, and the share of each
 //! ([`share_of`]). A keyspace that is alone may have everything.
 
 use super::{Share, Tenant, TenantConnection, Tenants};
@@ -12,9 +12,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 /// The buffers of a client's stream take as much memory as so many watches.
 const STREAM_WATCHES: usize = 12;
-/// A keyspace that has used up its share of the key index must free one part in so many. Otherwise its puts would be taken and
+/// A keyspace that has used up its share of the key index or the volume must free one part in so many. Otherwise its puts would be taken and
 /// refused in turns.
-const INDEX_HYSTERESIS_PARTS: u64 = 16;
+const HYSTERESIS_PARTS: u64 = 16;
 
 /// The counts are not ordered with each other: threads that race may exceed a share by a few.
 #[derive(Debug, Default)]
@@ -26,12 +26,35 @@ pub(super) struct MemberUsage {
     watches_max: AtomicUsize,
     /// Those whose keyspace is known.
     pub(super) connections: AtomicUsize,
-    over_share: RwLock<BTreeSet<KeyspaceId>>,
+    over_index_share: OverShare,
+    over_volume_share: OverShare,
+}
+
+/// What keyspaces fill with their puts, and share.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SharedSpace {
+    /// The memory for key indexes.
+    Index,
+    /// The volume. Keyspaces with a quota have that instead of a share.
+    Volume,
+}
+
+/// The keyspaces that have used up their share of one space.
+#[derive(Debug, Default)]
+struct OverShare {
+    keyspaces: RwLock<BTreeSet<KeyspaceId>>,
     /// Spares the writes of clients the lock.
-    any_over_share: AtomicBool,
+    has_any: AtomicBool,
 }
 
 impl MemberUsage {
+    fn over_share(&self, space: SharedSpace) -> &OverShare {
+        match space {
+            SharedSpace::Index => &self.over_index_share,
+            SharedSpace::Volume => &self.over_volume_share,
+        }
+    }
+
     fn may_grow(&self, own: usize, free: usize) -> bool {
         free > 0 && (!self.is_shared.load(Ordering::Relaxed) || (own as u64) < share_of(free as u64))
     }
@@ -112,22 +135,25 @@ impl Tenants {
         self.usage.may_grow(anonymous, free)
     }
 
-    /// Notes the bytes of each replica's key index. Only one thread calls it.
-    pub fn set_indexes(&self, budget: u64, indexes: &[(GroupId, u64)]) {
-        let used: u64 = indexes.iter().map(|(_, bytes)| bytes).sum();
+    /// Notes the bytes that each replica takes of a space. Only one thread calls it for each.
+    pub fn set_used(&self, space: SharedSpace, budget: u64, replicas: &[(GroupId, u64)]) {
+        let used: u64 = replicas.iter().map(|(_, bytes)| bytes).sum();
         let share = share_of(budget.saturating_sub(used));
-        let lower_share = share - share / INDEX_HYSTERESIS_PARTS;
-        let usage = &self.usage;
-        if used < lower_share && !usage.any_over_share.load(Ordering::Relaxed) {
+        let lower_share = share - share / HYSTERESIS_PARTS;
+        let over = self.usage.over_share(space);
+        if used < lower_share && !over.has_any.load(Ordering::Relaxed) {
             return;
         }
         let (shares, mut held) = (self.shares(), BTreeMap::<KeyspaceId, u64>::new());
-        for (group, bytes) in indexes {
+        for (group, bytes) in replicas {
             if let Some(share) = shares.0.groups.get(group) {
                 *held.entry(share.keyspace).or_default() += bytes;
             }
         }
-        let mut over_share = usage.over_share.write();
+        let groups = shares.0.groups.len() as u64;
+        drop(shares);
+        held.retain(|keyspace, _| space == SharedSpace::Index || self.get(*keyspace).quota_bytes().is_none());
+        let mut over_share = over.keyspaces.write();
         held.retain(|keyspace, bytes| {
             let is_over = *bytes
                 > if over_share.contains(keyspace) {
@@ -136,10 +162,10 @@ impl Tenants {
                     share
                 };
             // A full member refuses all puts itself. Other members may have room for its small keyspaces.
-            is_over && *bytes >= budget / shares.0.groups.len() as u64
+            is_over && *bytes >= budget / groups
         });
         *over_share = held.into_keys().collect();
-        usage.any_over_share.store(!over_share.is_empty(), Ordering::Relaxed);
+        over.has_any.store(!over_share.is_empty(), Ordering::Relaxed);
     }
 
     /// The share of a shard's keyspace, if others have clients at this member.
@@ -155,19 +181,18 @@ impl Tenants {
         self.account(group, super::memory::MemoryUse::Response).0
     }
 
-    /// The keyspaces that have used up their share of the key index.
+    /// The keyspaces that have used up their share of a space.
     #[must_use]
-    pub fn over_share(&self) -> BTreeSet<KeyspaceId> {
-        let over_share = self.usage.over_share.read();
-        over_share.clone()
+    pub fn over_share(&self, space: SharedSpace) -> BTreeSet<KeyspaceId> {
+        self.usage.over_share(space).keyspaces.read().clone()
     }
 
     /// Whether a keyspace is one of them. `keyspace` is called only if there are any.
-    pub(crate) fn is_over_share(&self, keyspace: impl FnOnce() -> KeyspaceId) -> bool {
-        self.usage.any_over_share.load(Ordering::Relaxed) && {
+    pub(crate) fn is_over_share(&self, space: SharedSpace, keyspace: impl FnOnce() -> KeyspaceId) -> bool {
+        let over = self.usage.over_share(space);
+        over.has_any.load(Ordering::Relaxed) && {
             let keyspace = keyspace();
-            let over_share = self.usage.over_share.read();
-            over_share.contains(&keyspace)
+            over.keyspaces.read().contains(&keyspace)
         }
     }
 }

@@ -1,0 +1,150 @@
+//! When the state store's files are worth work. Pure.
+
+use althing_store::{CleaningScope, SpaceUse};
+
+const MIB: u64 = 1 << 20;
+/// Less garbage than this of one kind is left alone, and so is less than one part in so many of what is live.
+const GARBAGE_BYTES_MIN: u64 = 16 * MIB;
+const GARBAGE_PARTS: u64 = 16;
+/// The same for values in sled, each of which a start reads, with the garbage around it.
+const INLINE_PARTS: u64 = 100;
+/// Garbage that is worth work on a volume that is short of space.
+const SHORT_BYTES_MIN: u64 = 2 * MIB;
+/// Free pages are kept for the next writes while the files take less than so many percent of what is live.
+const RELEASE_PERCENT: u64 = 140;
+/// Times its rows that sled's file takes, however new it is.
+pub(super) const SLED_FACTOR: u64 = 2;
+
+/// The files, and whether their volume is short of space.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct StoreFill {
+    pub(super) space: SpaceUse,
+    pub(super) is_short: bool,
+}
+
+impl StoreFill {
+    fn live(self) -> u64 {
+        self.space.sled_rows + self.space.logged_values
+    }
+
+    fn garbage_min(self) -> u64 {
+        if self.is_short {
+            SHORT_BYTES_MIN
+        } else {
+            GARBAGE_BYTES_MIN.max(self.live() / GARBAGE_PARTS)
+        }
+    }
+
+    /// Whether the files are out of proportion, so that work on them goes before the comfort of clients.
+    pub(super) fn is_behind(self) -> bool {
+        self.is_short || 100 * (self.space.sled_file + self.space.value_file) >= RELEASE_PERCENT * self.live()
+    }
+
+    /// Whether free pages should go back to the volume.
+    pub(super) fn is_release_due(self) -> bool {
+        self.is_short || self.is_behind() && self.space.free_pages >= self.garbage_min()
+    }
+
+    pub(super) fn due_cleaning(self) -> Option<CleaningScope> {
+        if self.space.sparse >= self.garbage_min() || self.space.rows_without_heads > 0 {
+            return Some(CleaningScope::Everything);
+        }
+        let inline_max = GARBAGE_BYTES_MIN.max(self.live() / INLINE_PARTS);
+        (self.space.inline_values >= inline_max && !self.is_short).then_some(CleaningScope::InlineValues)
+    }
+
+    /// Whether sled's rows should be copied. It would give little back if they are much as after the `last` copy.
+    pub(super) fn is_copy_due(self, last: SpaceUse) -> bool {
+        let SpaceUse {
+            sled_file,
+            sled_rows,
+            logged_values,
+            ..
+        } = self.space;
+        // A store of small values is nearly all in sled, which takes three times its rows in the long run.
+        let is_mostly_sled = !self.is_short && logged_values < sled_rows;
+        let least = self
+            .garbage_min()
+            .max(if is_mostly_sled { SLED_FACTOR * sled_rows } else { 0 });
+        let is_as_tight = 4 * sled_file <= 5 * last.sled_file && 5 * sled_rows >= 4 * last.sled_rows;
+        sled_file >= SLED_FACTOR * sled_rows + least && !is_as_tight
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fill(sled_file: u64, sled_rows: u64, logged_values: u64) -> StoreFill {
+        let space = SpaceUse {
+            sled_file: sled_file * MIB,
+            sled_rows: sled_rows * MIB,
+            value_file: logged_values * MIB,
+            logged_values: logged_values * MIB,
+            ..SpaceUse::default()
+        };
+        StoreFill { space, is_short: false }
+    }
+
+    fn short(fill: StoreFill) -> StoreFill {
+        StoreFill { is_short: true, ..fill }
+    }
+
+    #[test]
+    fn sleds_rows_are_copied_when_its_garbage_counts_beside_what_is_live() {
+        for (fill, expected, why) in [
+            (fill(1_300, 12, 0), true, "after a burst"),
+            (fill(15, 0, 0), false, "it is small"),
+            (fill(300, 100, 0), false, "three times is sled's own way"),
+            (fill(400, 100, 0), true, "four times is not"),
+            (fill(300, 100, 4_000), false, "beside these values it is little"),
+            (fill(300, 100, 1_000), true, "beside these it is not"),
+            (short(fill(210, 100, 0)), true, "the volume is full"),
+            (short(fill(200, 100, 0)), false, "it would give nothing back"),
+        ] {
+            assert_eq!(fill.is_copy_due(SpaceUse::default()), expected, "{why}");
+        }
+    }
+
+    #[test]
+    fn a_file_is_copied_again_only_after_it_has_grown_or_lost_rows() {
+        let later = [fill(310, 100, 0), fill(390, 100, 0), fill(300, 70, 0)];
+        assert_eq!(
+            later.map(|now| short(now).is_copy_due(fill(300, 100, 0).space)),
+            [false, true, true]
+        );
+    }
+
+    #[test]
+    fn free_pages_are_kept_for_the_next_writes_while_the_files_are_in_proportion() {
+        let with_free = |free| {
+            let mut fill = fill(20, 10, 1_000);
+            fill.space.free_pages = free * MIB;
+            fill.space.value_file += free * MIB;
+            fill
+        };
+        let due = [with_free(300), with_free(400), short(with_free(1))].map(StoreFill::is_release_due);
+        assert_eq!(due, [false, true, true]);
+    }
+
+    #[test]
+    fn only_sparse_segments_and_missing_heads_need_a_pass_over_all_rows() {
+        use CleaningScope::{Everything, InlineValues};
+        let with = |sparse, inline, rows_without_heads| {
+            let mut fill = fill(200, 100, 3_100);
+            (fill.space.sparse, fill.space.inline_values) = (sparse * MIB, inline * MIB);
+            fill.space.rows_without_heads = rows_without_heads;
+            fill
+        };
+        for (fill, expected) in [
+            (with(199, 31, 0), None),
+            (with(199, 32, 0), Some(InlineValues)),
+            (with(200, 32, 0), Some(Everything)),
+            (with(0, 0, 1), Some(Everything)),
+            (short(with(2, 0, 0)), Some(Everything)),
+            (short(with(0, 32, 0)), None),
+        ] {
+            assert_eq!(fill.due_cleaning(), expected, "{fill:?}");
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! What needs the value log, and how its space comes back.
+
+use crate::common::*;
+use althing_store::ops::{Command, KeyRange, KeyValue, Range};
+use althing_store::{ApplyItem, CleaningScope, MemStore, Mvcc, Opened, SledOptions, SledStore, StateStore};
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+const OPTIONS: SledOptions = SledOptions { cache_bytes: 8 << 20 };
+
+fn keys_in<S: StateStore>(store: S) -> Keys<S> {
+    Keys {
+        mvcc: Mvcc::open(store, G).unwrap(),
+    }
+}
+
+fn reopen(dir: &Path) -> Keys<SledStore> {
+    let (store, opened) = SledStore::open(dir, OPTIONS).unwrap();
+    assert_eq!(opened, Opened::Existing);
+    store.enable_value_repair();
+    keys_in(store)
+}
+
+fn close(keys: Keys<SledStore>) {
+    keys.mvcc.checkpoint().unwrap();
+}
+
+fn values_file(dir: &Path) -> PathBuf {
+    SledStore::current_dir(dir).unwrap().unwrap().join("values")
+}
+
+fn list<S: StateStore>(keys: &Keys<S>, keys_only: bool) -> Vec<KeyValue> {
+    let range = Range {
+        keys_only,
+        ..Range::of(KeyRange::From(vec![0].into()))
+    };
+    keys.range(&range).unwrap().kvs
+}
+
+fn put_all<S: StateStore>(keys: &Keys<S>, rows: impl Iterator<Item = (String, usize)>) {
+    let item = |(key, bytes): (String, usize)| {
+        let value = format!("{key}@{}", keys.revision()).repeat(bytes);
+        ApplyItem::unstamped(Command::Put(put(&key, &value[..bytes])))
+    };
+    keys.apply(&Vec::from_iter(rows.map(item)));
+    keys.mvcc.write_out().unwrap();
+}
+
+/// Packs, values of their own, small batches that stay in sled, and a removal.
+fn fill<S: StateStore>(keys: &Keys<S>) {
+    for round in 0..3 {
+        put_all(keys, (0..300).map(|number| (format!("small/{number}"), 100 + round)));
+        put_all(
+            keys,
+            (0..20).map(|number| (format!("large/{number}"), 2_500 + 1_000 * number)),
+        );
+        (0..20).for_each(|number| put_all(keys, [(format!("quiet/{number}"), 3_000)].into_iter()));
+    }
+    keys.delete(single("large/3"));
+}
+
+fn model() -> Keys<MemStore> {
+    let keys = keys_in(MemStore::default());
+    fill(&keys);
+    keys
+}
+
+/// Any read of the value log fails from now on.
+fn assert_that_a_start_and_a_list_of_keys_need_no_values(dir: &Path) {
+    let path = values_file(dir);
+    fs::write(&path, vec![0; fs::metadata(&path).unwrap().len() as usize]).unwrap();
+    let (keys, model) = (reopen(dir), model());
+    assert_eq!(keys.mvcc.rows_size(), model.mvcc.rows_size());
+    assert_eq!(list(&keys, true), list(&model, true));
+    assert!(keys.mvcc.engine().damaged_values().is_empty());
+    assert!(
+        keys.mvcc
+            .range(&Range::of(single("large/0")))
+            .unwrap_err()
+            .awaits_repair()
+    );
+}
+
+#[test]
+fn a_start_and_a_list_of_keys_read_nothing_from_the_value_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let keys = keys_in(SledStore::open(dir.path(), OPTIONS).unwrap().0);
+    fill(&keys);
+    let engine = keys.mvcc.engine().clone();
+    assert_eq!(engine.clean_values(CleaningScope::InlineValues, || false).unwrap(), 0);
+    assert_eq!(engine.clean_values(CleaningScope::InlineValues, || true).unwrap(), 60);
+    assert_eq!(engine.space_use().unwrap().inline_values, 0);
+    assert_eq!(list(&keys, false), list(&model(), false));
+    drop(engine);
+    close(keys);
+    assert_that_a_start_and_a_list_of_keys_need_no_values(dir.path());
+}
+
+#[test]
+fn a_store_keeps_the_format_before_until_it_is_raised_and_then_gets_heads_without_room_for_values() {
+    let dir = tempfile::tempdir().unwrap();
+    let marker = || fs::read_to_string(dir.path().join("FORMAT")).unwrap();
+    let keys = keys_in(SledStore::open_in_upgrade(dir.path(), OPTIONS).unwrap().0);
+    fill(&keys);
+    let engine = keys.mvcc.engine().clone();
+    engine.clean_values(CleaningScope::Everything, || true).unwrap();
+    engine.defragment(OPTIONS, || true).unwrap();
+    assert_eq!(marker(), "althing-store 6 sled-1\n");
+    assert_eq!(list(&keys, true), list(&model(), true));
+
+    engine.raise_format().unwrap();
+    assert_eq!(marker(), "althing-store 7 sled-1\n");
+    let (values, lacking) = (
+        fs::read(values_file(dir.path())).unwrap(),
+        engine.space_use().unwrap().rows_without_heads,
+    );
+    assert!(lacking > 120, "{lacking}");
+    assert_eq!(
+        engine.clean_values(CleaningScope::Everything, || true).unwrap(),
+        lacking
+    );
+    assert_eq!(engine.space_use().unwrap().rows_without_heads, 0);
+    assert!(fs::read(values_file(dir.path())).unwrap() == values);
+    drop(engine);
+    close(keys);
+    drop(SledStore::open_in_upgrade(dir.path(), OPTIONS).unwrap());
+    assert_eq!(marker(), "althing-store 7 sled-1\n");
+    assert_that_a_start_and_a_list_of_keys_need_no_values(dir.path());
+}
+
+#[test]
+fn a_key_that_is_too_long_for_sled_is_read_from_the_value_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let keys = keys_in(SledStore::open(dir.path(), OPTIONS).unwrap().0);
+    put_all(&keys, [("k".repeat(200_000), 10)].into_iter());
+    close(keys);
+    let keys = reopen(dir.path());
+    assert_eq!(list(&keys, true)[0].key.len(), 200_000);
+    let engine = keys.mvcc.engine();
+    assert_eq!(
+        (
+            engine.blob_files().unwrap(),
+            engine.space_use().unwrap().rows_without_heads
+        ),
+        (0, 0)
+    );
+}
+
+/// Each batch replaces large objects, and leaves small ones between them that last.
+fn fragment<S: StateStore>(keys: &Keys<S>, rounds: std::ops::Range<usize>) {
+    for round in rounds {
+        let pair = |number| {
+            [
+                (format!("hot/{number}"), 4_500),
+                (format!("lasting/{round}/{number}"), 500),
+            ]
+        };
+        put_all(keys, (0..10).flat_map(pair));
+    }
+    keys.compact(keys.revision()).unwrap();
+    keys.sweep();
+    keys.mvcc.checkpoint().unwrap();
+}
+
+#[test]
+fn small_lasting_values_give_their_pages_back_beside_writes_and_a_copy_of_sleds_rows() {
+    let dir = tempfile::tempdir().unwrap();
+    let (keys, model) = (
+        keys_in(SledStore::open(dir.path(), OPTIONS).unwrap().0),
+        keys_in(MemStore::default()),
+    );
+    fragment(&keys, 0..300);
+    fragment(&model, 0..300);
+    let engine = keys.mvcc.engine().clone();
+    let released = || {
+        engine.checkpoint().unwrap();
+        engine.release_free_pages(|| true).unwrap();
+        engine.space_use().unwrap()
+    };
+    let before = released();
+    assert!(before.value_file > 4 * before.logged_values, "{before:?}");
+    let mut next = 300;
+    let mut write = || {
+        let rows = || [(format!("lasting/{}/0", next - 290), 700), ("hot/0".to_owned(), 20_000)].into_iter();
+        put_all(&keys, rows());
+        put_all(&model, rows());
+        next += 1;
+        true
+    };
+    engine.clean_values(CleaningScope::Everything, &mut write).unwrap();
+    engine.defragment(OPTIONS, &mut write).unwrap();
+    (0..20).for_each(|_| assert!(write()));
+    let after = released();
+    assert!(10 * after.value_file < 13 * after.logged_values, "{after:?}");
+    assert!(list(&keys, false) == list(&model, false));
+    drop(engine);
+    close(keys);
+    let keys = reopen(dir.path());
+    keys.mvcc.engine().verify().unwrap();
+    assert!(list(&keys, false) == list(&model, false));
+    let counted = keys.mvcc.engine().space_use().unwrap();
+    let sums =
+        |space: althing_store::SpaceUse| (space.sled_rows, space.logged_values, space.inline_values, space.sparse);
+    assert_eq!(sums(counted), sums(after));
+}
+
+#[test]
+fn a_damaged_value_is_not_moved_and_is_listed_for_its_repair() {
+    let dir = tempfile::tempdir().unwrap();
+    let keys = keys_in(SledStore::open(dir.path(), OPTIONS).unwrap().0);
+    fragment(&keys, 0..30);
+    close(keys);
+    let bytes = fs::read(values_file(dir.path())).unwrap();
+    let text = b"lasting/7/3@";
+    let at = bytes.windows(text.len()).position(|found| found == text).unwrap();
+    let file = File::options().write(true).open(values_file(dir.path())).unwrap();
+    file.write_all_at(b"X", at as u64).unwrap();
+    let keys = reopen(dir.path());
+    let engine = keys.mvcc.engine();
+    assert!(engine.clean_values(CleaningScope::Everything, || true).unwrap() >= 299);
+    assert_eq!((engine.damaged_values().len(), engine.damage()), (1, None));
+    assert!(
+        keys.mvcc
+            .range(&Range::of(single("lasting/7/3")))
+            .unwrap_err()
+            .awaits_repair()
+    );
+    assert!(keys.get("lasting/7/4").is_some());
+}
