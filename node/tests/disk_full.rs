@@ -317,16 +317,24 @@ async fn a_tenant_without_a_quota_stops_at_its_share_of_the_volume_and_its_neigh
             .map_err(|error| error.to_string())
     })
     .await;
-    let (blue, value) = (
-        crate::keyspaces::channel(&node, 2379, "blue").await,
-        "x".repeat(100_000),
-    );
-    while node.put("k", &value).await.is_ok() {
-        // A slow disk, beside the member's looks at its volume.
-        tokio::time::sleep(Duration::from_millis(3)).await;
+    let value = "x".repeat(100_000);
+    while node.put("k", &value).await.is_ok() {}
+    for _ in 0..3 {
+        node.kill();
+        node.run();
+        eventually("it is refused again", || async {
+            loop {
+                match node.put("k", &value).await {
+                    Ok(_) => {}
+                    Err(status) if status.message() == NO_SPACE => return Ok(()),
+                    Err(status) => return Err(status.to_string()),
+                }
+            }
+        })
+        .await;
     }
-    refused(&node, "more").await;
-    for _ in 0..100 {
+    let blue = crate::keyspaces::channel(&node, 2379, "blue").await;
+    for _ in 0..20 {
         crate::keyspaces::put(&blue, "k", &value).await;
     }
     eventually("the keyspace says why", || async {

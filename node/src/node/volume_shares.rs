@@ -5,20 +5,28 @@ use althing_routing::limits::tenants::{SharedSpace, Tenants};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A tenant writes some tens of MiB meanwhile at most, and is stopped while a quarter of the room is left.
-const INTERVAL: Duration = Duration::from_millis(250);
+/// About how fast a tenant can fill a volume, with its log.
+const BYTES_PER_MILLISECOND: u64 = 256 << 10;
+/// Between two looks it gets one part in so many of the room.
+const ROOM_PARTS: u64 = 32;
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+
+/// After a start, a tenant that is beyond its share writes until the next look. So the less room is left, the sooner that comes.
+fn pause(room: u64) -> Duration {
+    match room {
+        0 => PAUSE_MAX,
+        room => Duration::from_millis(room / ROOM_PARTS / BYTES_PER_MILLISECOND).clamp(PAUSE_MIN, PAUSE_MAX),
+    }
+}
 
 /// Runs until the task is aborted.
 pub(super) async fn run(member: Arc<LocalMember>, tenants: Arc<Tenants>) {
     loop {
-        tokio::time::sleep(INTERVAL).await;
-        let stores = member.stores.all().into_iter();
+        let (stores, room) = (member.stores.all().into_iter(), member.volume.last_room());
         let replicas = Vec::from_iter(stores.map(|(group, store)| (group, store.rows_size().without_retained())));
         let used: u64 = replicas.iter().map(|(_, bytes)| bytes).sum();
-        tenants.set_used(
-            SharedSpace::Volume,
-            used.saturating_add(member.volume.last_room()),
-            &replicas,
-        );
+        tenants.set_used(SharedSpace::Volume, used.saturating_add(room), &replicas);
+        tokio::time::sleep(pause(room)).await;
     }
 }

@@ -61,7 +61,7 @@ pub(crate) fn check_default_replaceable(list: &TenantList) -> Result<(), Transfe
     }
     Err(TransferError::refusal(
         "the keyspace default is loaded only once all members run 0.2.0 or later, and a load that 0.1.1 has begun has ended or \
-         been idle for 10 minutes; nothing was changed\n  finish the upgrade, or create the cluster with that version",
+         been idle for 10 minutes; nothing was changed\n  finish the upgrade. If that is done, wait, or finish that load with the CLI of 0.1.1",
     ))
 }
 

@@ -21,6 +21,7 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// Page cache for the look into the state's copy.
@@ -265,7 +266,7 @@ pub fn inspect(data_dir: &Path, scratch: &Path) -> io::Result<Report> {
             "not looked into: the process that has it writes to it; ask its admin API (/v1/status) instead".to_owned(),
         );
     } else if matches!(state.marker, Found::Read(_)) {
-        match copy_and_open(&state_dir, scratch, state.bytes, &known) {
+        match copy_and_open(&state_dir, scratch, &known) {
             Ok(found) => applications = found,
             Err(Closed::Damaged(what)) => (state.problem, state.damaged) = (Some(what), true),
             Err(Closed::NotNow(what)) => state.problem = Some(what),
@@ -378,11 +379,16 @@ fn live_dir(dir: &Path) -> Option<PathBuf> {
     SledStore::current_dir(dir).ok().flatten()
 }
 
+/// What the files take of the volume: the value log has holes.
 pub(crate) fn tree_bytes(dir: &Path) -> u64 {
+    tree_sum(dir, |file| file.len().min(file.blocks() * 512))
+}
+
+fn tree_sum(dir: &Path, size: fn(&fs::Metadata) -> u64) -> u64 {
     let items = fs::read_dir(dir).into_iter().flatten().flatten();
     let sizes = items.map(|item| match item.metadata() {
-        Ok(data) if data.is_dir() => tree_bytes(&item.path()),
-        Ok(data) => data.len(),
+        Ok(data) if data.is_dir() => tree_sum(&item.path(), size),
+        Ok(data) => size(&data),
         Err(_) => 0,
     });
     sizes.sum()
@@ -396,13 +402,15 @@ enum Closed {
 
 type Applications = BTreeMap<GroupId, (FoundState, ApplicationReport)>;
 
-fn copy_and_open(dir: &Path, scratch: &Path, bytes: u64, groups: &[GroupId]) -> Result<Applications, Closed> {
+fn copy_and_open(dir: &Path, scratch: &Path, groups: &[GroupId]) -> Result<Applications, Closed> {
     let not_now = |what: String| Closed::NotNow(format!("not looked into: {what}"));
     let live = match SledStore::current_dir(dir) {
         Ok(Some(live)) => live,
         Ok(None) => return Err(not_now("its marker is gone".to_owned())),
         Err(error) => return Err(not_now(error.to_string())),
     };
+    // A copy may fill the holes.
+    let bytes = tree_sum(&live, fs::Metadata::len);
     let room = rustix::fs::statvfs(scratch).map_or(0, |stat| stat.f_bavail * stat.f_frsize);
     if room < bytes {
         return Err(not_now(format!(
