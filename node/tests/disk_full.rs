@@ -334,7 +334,7 @@ async fn a_tenant_without_a_quota_stops_at_its_share_of_the_volume_and_its_neigh
         .await;
     }
     let blue = crate::keyspaces::channel(&node, 2379, "blue").await;
-    for _ in 0..20 {
+    for _ in 0..100 {
         crate::keyspaces::put(&blue, "k", &value).await;
     }
     eventually("the keyspace says why", || async {
