@@ -172,6 +172,7 @@ fn restore(args: &RestoreArgs) -> ExitCode {
 }
 
 fn main() -> ExitCode {
+    althing_allocator::configure();
     close_new_files();
     let mut arguments = std::env::args_os();
     if etcd::is_meant(arguments.next().as_deref()) {

@@ -1,5 +1,5 @@
 //! The allocator keeps freed memory for a second. Under a flood that is as much again as the budgets count, so near the limit it is
-//! purged sooner. `.cargo/config.toml` covers single blocks that could use up the rest between two looks.
+//! purged sooner. `althing_allocator::configure` covers single blocks that could use up the rest between two looks.
 
 use crate::telemetry::process::ProcessUsage;
 use std::time::Duration;

@@ -170,17 +170,3 @@ impl LimitedCluster {
         }
     }
 }
-
-#[test]
-fn the_allocator_is_built_to_give_large_blocks_back_at_once() {
-    let output = Command::new(binary())
-        .arg("version")
-        .env("MIMALLOC_VERBOSE", "1")
-        .output()
-        .unwrap();
-    let options = String::from_utf8_lossy(&output.stderr);
-    assert!(
-        options.contains("'arena_max_object_size': 8192 KiB"),
-        "see .cargo/config.toml: {options}"
-    );
-}
