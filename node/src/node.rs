@@ -3,6 +3,7 @@
 mod allocator_purge;
 mod cluster_level;
 mod dismissal;
+mod erasure;
 mod error;
 mod outdated_peer;
 pub(crate) mod outdated_peer_url;

@@ -8,15 +8,14 @@ use crate::platform::{RequestLayer, member_call};
 use crate::transport::rpc::ANSWER_BYTES_MAX;
 use crate::transport::rpc::{RpcClient, RpcHandler};
 use althing_api::keyspace::KeyspaceError;
-use althing_raft::ids::MemberId;
+use althing_raft::ids::{GroupId, MemberId};
 use althing_routing::limits::tenants::Share;
-use althing_routing::limits::tenants::memory::{MemoryAccount, MemoryUse, result_bytes};
+use althing_routing::limits::tenants::memory::{MemoryAccount, MemoryGrant, MemoryUse};
 use althing_routing::platform::Replicas;
 use althing_routing::rpc::message::{ShardRequest, ShardResponse};
 use althing_routing::rpc::replica_service::ReplicaService;
 use althing_routing::shard_map::ShardMap;
 use althing_shard::load::RequestReservoir;
-use althing_store::CommandResult;
 use async_trait::async_trait;
 use bytes::Bytes;
 use opentelemetry::trace::{FutureExt, SpanKind};
@@ -25,8 +24,8 @@ use std::sync::{Arc, OnceLock};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
-/// Copies of a response while it is encoded: its buffer, and as much for an earlier one that the allocator still keeps.
-const ENCODING_COPIES: u64 = 2;
+/// A smaller request is not counted: the bound on the number of calls covers it.
+const COUNTED_REQUEST_BYTES_MIN: usize = 64 << 10;
 
 /// Answers requests.
 pub(crate) struct PeerService {
@@ -58,7 +57,7 @@ impl RpcHandler for PeerService {
 
 #[async_trait]
 impl LocalService for PeerService {
-    async fn reply(&self, ask: ShardRequest) -> ShardResponse {
+    async fn reply(&self, ask: ShardRequest, grant: Option<MemoryGrant>) -> ShardResponse {
         if let ShardRequest::Control(json) = ask {
             if let Some((question, describer)) = Question::read(&json).zip(self.describer.get().cloned()) {
                 let describe = async move { ShardResponse::Control(describer.describe(question).await) };
@@ -77,10 +76,10 @@ impl LocalService for PeerService {
                 .map_or(ShardResponse::Failure(KeyspaceError::Stopped), ShardResponse::Control);
         }
         if !ask.is_long() {
-            return self.layer.answer(ask).await;
+            return self.layer.answer(ask, grant).await;
         }
         let layer = Arc::clone(&self.layer);
-        self.while_awaited(async move { layer.answer(ask).await }).await
+        self.while_awaited(async move { layer.answer(ask, grant).await }).await
     }
 
     fn shard_map(&self) -> Arc<ShardMap> {
@@ -110,53 +109,42 @@ impl PeerService {
     }
 
     async fn answer_request(&self, from: MemberId, body: Bytes) -> Bytes {
-        let request = ShardRequest::decode(body);
-        let is_read = matches!(request, Ok(ShardRequest::Read { .. }));
-        // A flood of one keyspace must not stand in the line of the others.
-        let account = match &request {
-            Ok(ShardRequest::Read { group, .. } | ShardRequest::Execute { group, .. }) => {
-                self.layer.platform.tenants().account(*group, MemoryUse::Copy)
-            }
-            Ok(_) | Err(_) => MemoryAccount(Share::CLUSTER.keyspace, MemoryUse::Copy),
-        };
-        let reply = match request {
-            Ok(ask) => match self.layer.platform.call_span(&ask, SpanKind::Server, from) {
-                Some(span) => self.reply(ask).with_context(span).await,
-                None => self.reply(ask).await,
-            },
+        let (member, bytes) = (&self.layer.platform, body.len());
+        let (request, grant) = match ShardRequest::decode_granted(body) {
+            Ok(decoded) => decoded,
             Err(error) => {
                 tracing::warn!(%from, %error, "a request of a member cannot be read; is its version newer?");
-                ShardResponse::Failure(KeyspaceError::Stopped)
+                return ShardResponse::Failure(KeyspaceError::Stopped).encode();
             }
         };
-        let encoded = self.encode(reply, account, is_read).await;
-        encoded.unwrap_or_else(|refusal| ShardResponse::Failure(refusal).encode())
-    }
-
-    /// Encodes a response, and counts it until it is sent. Only a read can still be refused.
-    async fn encode(
-        &self,
-        response: ShardResponse,
-        account: MemoryAccount,
-        is_read: bool,
-    ) -> Result<Bytes, KeyspaceError> {
-        let member = &self.layer.platform;
-        let budget = member.tenants().memory();
-        let _copies = if is_read && let ShardResponse::Answer(CommandResult { result: Ok(result), .. }) = &response {
-            Some(
-                budget
-                    .reserve(member, account, ENCODING_COPIES * result_bytes(result))
-                    .await?,
-            )
-        } else {
-            None
+        let is_read = matches!(request, ShardRequest::Read { .. });
+        // A flood of one keyspace must not stand in the line of the others.
+        let (account, _counted) =
+            if let ShardRequest::Read { group, .. } | ShardRequest::Execute { group, .. } = &request {
+                let is_counted = bytes >= COUNTED_REQUEST_BYTES_MIN && *group != GroupId::META;
+                let counted = is_counted.then(|| member.hold_request(*group, bytes));
+                if matches!(counted, Some(None)) {
+                    return ShardResponse::Failure(KeyspaceError::TooManyRequests).encode();
+                }
+                (member.tenants().account(*group, MemoryUse::Copy), counted)
+            } else {
+                (MemoryAccount(Share::CLUSTER.keyspace, MemoryUse::Copy), None)
+            };
+        let response = match member.call_span(&request, SpanKind::Server, from) {
+            Some(span) => self.reply(request, grant).with_context(span).await,
+            None => self.reply(request, grant).await,
         };
+        // Before the response gives up its own reservation.
+        let unsent = member
+            .tenants()
+            .memory()
+            .charge(account, member_call::encoded_size(&response) as u64);
         let mut encoded = member_call::encode(response).await;
         if is_read && encoded.len() > ANSWER_BYTES_MAX {
-            return Err(KeyspaceError::TooLarge);
+            return ShardResponse::Failure(KeyspaceError::TooLarge).encode();
         }
-        budget.charge(account, encoded.len() as u64).attach([&mut encoded]);
-        Ok(encoded)
+        unsent.attach([&mut encoded]);
+        encoded
     }
 
     /// Does what may take long on the runtime. It ends if the caller waits no longer.

@@ -17,6 +17,7 @@ mod connections;
 mod copied_volumes;
 mod damage;
 mod disk_full;
+mod erasure;
 mod etcd;
 mod freeze;
 mod healing;

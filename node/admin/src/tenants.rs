@@ -62,6 +62,26 @@ pub struct TenantList {
     /// Tenants that were handed over to another cluster, and frozen ones that stay closed until their target was asked.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub departures: Vec<Departure>,
+    /// Purged tenants that the members are erasing from their files, and up to 1,000 that were erased in the last seven days.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub purged: Vec<PurgedTenant>,
+}
+
+/// A tenant that is gone for good.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct PurgedTenant {
+    /// The name that it had. Another tenant may have it now.
+    pub name: String,
+    /// Its UID.
+    pub uid: String,
+    /// When the last member had erased its keys and values, in seconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erased_at: Option<u64>,
+    /// How many members have not erased it yet.
+    pub unerased: usize,
+    /// The names of up to five of them.
+    pub waits_for: Vec<String>,
 }
 
 impl TenantList {

@@ -117,7 +117,9 @@ pub fn status_of(error: &KeyspaceError) -> Status {
         KeyspaceError::TooManyRequests => (Code::ResourceExhausted, "etcdserver: too many requests"),
         // etcd has no such limit, and so no text for it.
         KeyspaceError::TooManyShards { .. } => return Status::invalid_argument(format!("etcdserver: {error}")),
-        KeyspaceError::MemoryLimit { .. } => return Status::resource_exhausted(format!("etcdserver: {error}")),
+        KeyspaceError::MemoryLimit { .. } | KeyspaceError::BeyondGrant { .. } => {
+            return Status::resource_exhausted(format!("etcdserver: {error}"));
+        }
         KeyspaceError::TooLarge => (Code::InvalidArgument, "etcdserver: request is too large"),
         KeyspaceError::Stopped => (Code::Unavailable, "etcdserver: server stopped"),
         KeyspaceError::Learner => (Code::FailedPrecondition, "etcdserver: rpc not supported for learner"),

@@ -77,4 +77,10 @@ if needed_mib > budget_mib { "ask for fewer keys at a time" } else { "others use
         /// The most that it could get.
         budget_mib: u32,
     },
+    /// Between members: the one that asks has reserved less for the response. Nothing was done.
+    #[error("the response needs {bytes} bytes, which is more than was granted")]
+    BeyondGrant {
+        /// What the response needs.
+        bytes: u64,
+    },
 }

@@ -430,7 +430,7 @@ impl<P: Platform> KeyspaceRouter<P> {
         retry: &RetryState,
     ) -> Result<CommandResult, KeyspaceError> {
         if self.answers(route.group, terms) {
-            return self.local.read(route.group, terms, txn).await;
+            return self.local.read(route.group, terms, txn, None).await;
         }
         let ask = ShardRequest::Read {
             group: route.group,

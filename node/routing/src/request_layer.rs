@@ -5,7 +5,7 @@ use crate::keyspace::cross_shard::CrossShard;
 use crate::leases::lessors::Lessors;
 use crate::leases::message::LeaseRequest;
 use crate::leases::renewals::Renewals;
-use crate::limits::tenants::memory::Reservation;
+use crate::limits::tenants::memory::{MemoryGrant, Reservation};
 use crate::limits::write_admission::{WriteAdmission, WriteCost, admitted_within};
 use crate::platform::Platform;
 use crate::replicas::local::{LocalReplicas, executed, refused};
@@ -109,13 +109,13 @@ impl<P: Platform> RequestLayer<P> {
 
     /// Answers a request of a member on behalf of its clients. Commands about replicas are for
     /// [`crate::rpc::replica_service::ReplicaService`].
-    pub async fn answer(&self, request: ShardRequest) -> ShardResponse {
+    pub async fn answer(&self, request: ShardRequest, grant: Option<MemoryGrant>) -> ShardResponse {
         if let Some(refusal) = self.refusal(&request) {
             return executed(Err(refusal));
         }
         match request {
-            ShardRequest::Execute { group, command, wait } => self.execute(group, command, wait).await,
-            ShardRequest::Read { group, terms, txn } => match self.local.read(group, terms, txn).await {
+            ShardRequest::Execute { group, command, wait } => self.execute(group, command, wait, grant).await,
+            ShardRequest::Read { group, terms, txn } => match self.local.read(group, terms, txn, grant).await {
                 Ok(answer) => ShardResponse::Answer(answer),
                 Err(failure) => ShardResponse::Failure(failure),
             },
@@ -171,7 +171,13 @@ impl<P: Platform> RequestLayer<P> {
         (is_full && self.local.led_term(*group).is_ok()).then(|| OpError::NoSpace.into())
     }
 
-    async fn execute(&self, group: GroupId, command: Bytes, wait: Duration) -> ShardResponse {
+    async fn execute(
+        &self,
+        group: GroupId,
+        command: Bytes,
+        wait: Duration,
+        grant: Option<MemoryGrant>,
+    ) -> ShardResponse {
         // A member without clients of its own has not looked for the move yet.
         drop(self.shard_maps.current());
         if let Some(leader) = self.shard_maps.leader_if_leaving(group).filter(|_| wait.is_zero()) {
@@ -190,6 +196,10 @@ impl<P: Platform> RequestLayer<P> {
             let Ok(decoded) = decode_command(command.clone()) else {
                 return Ok((None, Reservation::default()));
             };
+            if let Some(grant) = grant {
+                // Before admission, for which the repeated command would wait again.
+                grant.check(self.local.response_bytes(group, &decoded).await?)?;
+            }
             let cost = WriteCost::of(&decoded, command.len());
             let admitted = async {
                 let permit = self.admission.admit(group, &decoded, command.len(), cost).await?;

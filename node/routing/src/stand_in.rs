@@ -42,6 +42,7 @@ macro_rules! common_replicas {
             _: Arc<Store<Self>>,
             _: Txn,
             _: Locks,
+            _: Option<$crate::limits::tenants::memory::MemoryGrant>,
         ) -> Result<Result<TxnAnswer, StoreError>, KeyspaceError> {
             unused()
         }

@@ -178,6 +178,13 @@ pub enum Event {
         /// The last entry covered.
         position: LogPosition,
     },
+    /// As `Checkpointed`, and the log keeps no tail for members that may fall behind.
+    DropTail {
+        /// The group.
+        group: GroupId,
+        /// The last entry covered.
+        position: LogPosition,
+    },
     /// The receiver has agreed to take a snapshot, which begins to be sent.
     SnapshotBegun {
         /// The group.

@@ -69,6 +69,9 @@ impl Describer for Context {
                 serde_json::to_vec(&ConnectionReport::of(&self.member, &self.shard_maps.current()))
             }
             Question::HostNames => serde_json::to_vec(&super::host_names::of_this_member(self)),
+            Question::ErasedVersion => {
+                serde_json::to_vec(&self.member.erased_version.load(std::sync::atomic::Ordering::Acquire))
+            }
             Question::Takeover => serde_json::to_vec(&self.member.takeover.status()),
             Question::TakeoverCheck => serde_json::to_vec(&self.member.takeover.check()),
             Question::Disruption(id) => serde_json::to_vec(&super::disruption::impacts(self, MemberId(id))),

@@ -1,23 +1,30 @@
 //! What the leader of the meta group does for tenants unasked: it ends freezes and loads whose loader has died or that do not fit,
-//! finishes deletions, and raises the cluster's level.
+//! finishes deletions and their erasures, and raises the cluster's level.
 
 use super::Context;
 use super::error::ApiError;
 use super::layout::check_leads;
 use super::migration::{MoverMessages, close_departing};
+use super::overview::ask_all;
 use super::tenants::close_deleted;
 use crate::clock::wall_seconds;
+use crate::diagnostics::descriptions::Question;
 use althing_admin::migration;
 use althing_admin::staging::{EXPIRY_SECONDS, FREEZE_SECONDS_MAX, RENEW_SECONDS};
-use althing_raft::ids::Now;
+use althing_raft::ids::{GroupId, Now};
+use althing_routing::platform::Replicas;
 use althing_shard::map::{FeatureLevel, KeyspaceId};
 use althing_shard::meta::tenants::{DepartureRecord, InPlaceProgress, TenantChange, TenantMap};
+use althing_store::codec::encode_command;
+use althing_store::ops::Command;
+use bytes::BytesMut;
 use futures::StreamExt;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_millis(500);
+const ERASURE_INTERVAL: Duration = Duration::from_secs(2);
 /// A load that has not been renewed for so long gives way to another, and loses its freeze.
 pub(super) const IDLE_AFTER: Duration = Duration::from_secs(4 * RENEW_SECONDS);
 /// Tenants that one loop closes at a time.
@@ -55,6 +62,7 @@ pub(crate) async fn run(context: Context) {
         expire_loads(&context),
         close_departures_in_doubt(&context),
         finish_deletions(&context),
+        follow_erasures(&context),
         raise_level(&context),
         super::host_names::close_when_unused(&context)
     );
@@ -198,5 +206,45 @@ async fn finish_deletions(context: &Context) {
         futures::stream::iter(deleted)
             .for_each_concurrent(CLOSES_MAX, finish)
             .await;
+    }
+}
+
+async fn follow_erasures(context: &Context) {
+    loop {
+        tokio::time::sleep(ERASURE_INTERVAL).await;
+        let Some(meta) = context
+            .member
+            .stores
+            .get(GroupId::META)
+            .filter(|_| check_leads(context).is_ok())
+        else {
+            continue;
+        };
+        let cached = context.shard_maps.current();
+        let due = context.tenants(&cached).due_erasures(wall_seconds());
+        let members = cached.state.members.keys().copied();
+        let awaited = Vec::from_iter(members.filter(|member| cached.tenants.erasure_due_at(*member).is_some()));
+        drop(cached);
+        if !due.is_empty() {
+            // Earlier maps have the keys at which its shards were split, and the ranges of its roles.
+            let mut compaction = BytesMut::new();
+            encode_command(&Command::Compact(meta.current_revision()), &mut compaction);
+            if context
+                .layer
+                .platform
+                .propose(GroupId::META, compaction.freeze())
+                .await
+                .is_ok()
+            {
+                update(context, &|map| map.begin_erasures(&due)).await;
+            }
+        }
+        let reports = ask_all::<u64>(context, awaited, Question::ErasedVersion).await;
+        let reported = BTreeMap::from_iter(
+            reports
+                .into_iter()
+                .filter_map(|(member, version)| Some((member, version.ok()?))),
+        );
+        update(context, &|map| map.advance_erasures(&reported, wall_seconds())).await;
     }
 }

@@ -7,7 +7,8 @@ use super::layout::{check_leads, no_map_yet};
 use crate::clock::wall_seconds;
 use althing_admin::tenants::{
     DELETION_PATH, DeletionRequest, GRACE_SECONDS_MAX, LIST_PATH, ORDERS_PATH, Order, OrderState, PLATFORM_TOKEN_PATH,
-    PlatformToken, REVOCATION_PATH, RevocationRequest, TenantInfo, TenantList, TenantPhase, parse_state_id,
+    PlatformToken, PurgedTenant, REVOCATION_PATH, RevocationRequest, TenantInfo, TenantList, TenantPhase,
+    parse_state_id,
 };
 use althing_admin::{Problem, ProblemReason};
 use althing_raft::ids::{GroupId, MemberId};
@@ -16,7 +17,8 @@ use althing_routing::shard_map::ShardMap;
 use althing_shard::map::{KeyspaceId, KeyspaceState};
 use althing_shard::meta::MetaState;
 use althing_shard::meta::tenants::{
-    DepartureState, OrderOutcome, OrderRecord, TenantChange, TenantError, TenantMap, TenantRows, TenantState,
+    DepartureState, ErasureRecord, OrderOutcome, OrderRecord, TenantChange, TenantError, TenantMap, TenantRows,
+    TenantState,
 };
 use althing_shard::scheduler::Limits;
 use axum::Json;
@@ -135,6 +137,17 @@ pub(super) fn info(map: TenantMap<'_>, id: KeyspaceId) -> TenantInfo {
     info
 }
 
+fn purged(map: TenantMap<'_>, record: &ErasureRecord) -> PurgedTenant {
+    let named = map.unerased(record).take(NAMED_MEMBERS_MAX);
+    PurgedTenant {
+        name: record.name.clone().unwrap_or_default(),
+        uid: record.uid.clone(),
+        erased_at: record.erased_at,
+        unerased: map.unerased(record).count(),
+        waits_for: named.map(|member| map.state().members[&member].name.clone()).collect(),
+    }
+}
+
 pub(super) fn order(record: &OrderRecord) -> Order {
     Order {
         keyspace: record.keyspace.clone(),
@@ -178,6 +191,7 @@ pub(super) async fn tenants(
         .filter(|departure| departure.state != DepartureState::Frozen || departure.is_in_doubt(wall_seconds()))
         .map(super::migration::departure)
         .collect();
+    list.purged = map.purged().map(|record| purged(map, record)).collect();
     Ok(Json(list))
 }
 

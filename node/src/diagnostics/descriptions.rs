@@ -39,6 +39,8 @@ pub(crate) enum Question {
     Connections,
     /// The host names by which they reach the default keyspace.
     HostNames,
+    /// The version of the map whose dropped keyspaces this process has erased from its files.
+    ErasedVersion,
 }
 
 /// A question as it is sent.

@@ -167,7 +167,7 @@ impl Node {
             None if setup.config.self_managed => Way::Invited,
             None => Way::Operated,
         };
-        let joiner = Joiner::start(node, steps, platform.clone(), identity, volume.groups, way).await?;
+        let joiner = Joiner::start(node, Arc::clone(&steps), platform.clone(), identity, volume.groups, way).await?;
         let joiner = Arc::new(joiner);
         let formation = initial_cluster.map(|initial| Formation {
             initial,
@@ -244,7 +244,7 @@ impl Node {
         peer_service.check_by(Arc::clone(&integrity));
 
         // Everything that goes on by itself. The order does not matter here: none of these waits for another.
-        let mut tasks = upkeep::spawn(&setup, &replicas, &admin, integrity.engine.clone());
+        let mut tasks = upkeep::spawn(&setup, &replicas, &admin, steps, integrity.engine.clone());
         tasks.spawn(tls.follow());
         tasks.spawn(Arc::clone(&integrity).run());
         let peers_each = connections.peers.div_ceil(ports.peers.len());

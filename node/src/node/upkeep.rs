@@ -1,9 +1,11 @@
 //! The tasks of a node that serve no port.
 
+use super::erasure::MemberEraser;
 use super::{allocator_purge, cluster_level, volume_shares};
 use crate::admin;
 use crate::client::{balancer, withdrawal};
 use crate::replica::Replicas;
+use crate::replica::steps::ReplicaSteps;
 use crate::runtime::Tasks;
 use crate::service::invitations::Invitations;
 use crate::service::quota;
@@ -16,7 +18,13 @@ use althing_routing::scheduler::auto_compaction::AutoCompactor;
 use althing_store::SledStore;
 use std::sync::Arc;
 
-pub(super) fn spawn(setup: &Setup, replicas: &Replicas, admin: &admin::Context, engine: SledStore) -> Tasks {
+pub(super) fn spawn(
+    setup: &Setup,
+    replicas: &Replicas,
+    admin: &admin::Context,
+    steps: Arc<ReplicaSteps>,
+    engine: SledStore,
+) -> Tasks {
     let admin::Context {
         member,
         layer,
@@ -36,6 +44,13 @@ pub(super) fn spawn(setup: &Setup, replicas: &Replicas, admin: &admin::Context, 
     tasks.spawn(peer_search::run(Arc::clone(transport), initial_peers));
     tasks.spawn(measure_round_trips(Arc::clone(&transport.rpc)));
     tasks.spawn(Arc::clone(&member.takeover).then(admin::tenant_upkeep::run(admin.clone())));
+    let eraser = MemberEraser {
+        context: admin.clone(),
+        steps,
+        engine: engine.clone(),
+        data_dir: setup.config.data_dir.clone(),
+    };
+    tasks.spawn(eraser.run());
     tasks.spawn(cluster_level::follow(
         Arc::clone(shard_maps),
         Arc::clone(&member.node),

@@ -23,8 +23,7 @@ fn pause(room: u64) -> Duration {
 /// Runs until the task is aborted.
 pub(super) async fn run(member: Arc<LocalMember>, tenants: Arc<Tenants>) {
     loop {
-        let (stores, room) = (member.stores.all().into_iter(), member.volume.last_room());
-        let replicas = Vec::from_iter(stores.map(|(group, store)| (group, store.rows_size().without_retained())));
+        let (replicas, room) = (member.stores.stored_bytes(), member.volume.last_room());
         let used: u64 = replicas.iter().map(|(_, bytes)| bytes).sum();
         tenants.set_used(SharedSpace::Volume, used.saturating_add(room), &replicas);
         tokio::time::sleep(pause(room)).await;

@@ -1,5 +1,6 @@
 //! What the request layer runs on in production: tokio, the connections to other members, and this node's event loop.
 
+mod grants;
 mod health;
 mod lifecycle;
 mod memory;
@@ -13,7 +14,6 @@ use crate::memory_limit::MemoryLimit;
 use crate::node_info::NodeInfo;
 use crate::platform::member_call;
 use crate::platform::read_turns::{ReadSize, ReadTurns};
-use crate::platform::read_windows::ReadWindows;
 use crate::platform::trace_header::{context_of, parent_of};
 use crate::platform::write_turns::{self, WriteTurns};
 use crate::replica;
@@ -39,7 +39,7 @@ use althing_routing::health::{MemberHealth, MemberVitals};
 use althing_routing::keyspace::COMMAND_BYTES_MAX;
 use althing_routing::keyspace::lock_queues::LockQueues;
 use althing_routing::limits::tenants::Tenants;
-use althing_routing::limits::tenants::memory::MemoryUse;
+use althing_routing::limits::tenants::memory::{MemoryGrant, MemoryUse};
 use althing_routing::platform::{
     CallError, ChangesAnswer, Env, GroupRequest, HashAnswer, Platform, PlatformEvent, ReplicaError, Replicas, Rpc,
     TraceParent, TxnAnswer,
@@ -50,6 +50,7 @@ use althing_routing::shard_map::ShardMap;
 use althing_routing::task::Task;
 use althing_routing::watch::Feeds;
 use althing_shard::envelope::BootNonce;
+use althing_shard::frame::PROTOCOL_VERSION;
 use althing_shard::load::MemberCapacity;
 use althing_shard::map::Work;
 use althing_shard::multi_raft::Participation;
@@ -85,7 +86,7 @@ pub(crate) fn largest_command(segment_bytes: u64) -> usize {
 #[async_trait]
 pub(crate) trait LocalService: Send + Sync + 'static {
     /// Answers one.
-    async fn reply(&self, ask: ShardRequest) -> ShardResponse;
+    async fn reply(&self, ask: ShardRequest, grant: Option<MemoryGrant>) -> ShardResponse;
 
     /// The map that it last routed by.
     fn shard_map(&self) -> Arc<ShardMap>;
@@ -107,7 +108,6 @@ struct Inner {
     load: Arc<ThreadLoad>,
     health: Arc<MemberHealth>,
     read_turns: ReadTurns,
-    read_windows: ReadWindows,
     write_turns: WriteTurns,
     steps: Arc<ReplicaSteps>,
     rpc: Arc<RpcClient>,
@@ -149,7 +149,6 @@ impl Member {
             feeds: Arc::clone(&replicas.feeds),
             tenants: Arc::clone(&replicas.tenants),
             read_turns: ReadTurns::default(),
-            read_windows: ReadWindows::default(),
             write_turns: WriteTurns::default(),
             load: Arc::clone(&replicas.load),
             health: Arc::clone(&replicas.health),
@@ -182,6 +181,7 @@ impl Member {
         &self,
         member: MemberId,
         request: &ShardRequest,
+        grant: Option<MemoryGrant>,
         timeout: Duration,
     ) -> Result<ShardResponse, CallError> {
         let _asks = wait_for(WaitPlace::OtherMember);
@@ -190,9 +190,17 @@ impl Member {
         } else {
             CallKind::Prompt
         };
+        let grant = grant.filter(|_| self.0.node.protocol() == PROTOCOL_VERSION);
         let span = self.call_span(request, SpanKind::Client, member);
-        let body = Self::encode_call(request, span.as_ref());
-        let answer = self.0.rpc.call(member, kind, body, timeout).await;
+        let body = Self::encode_call(request.encode_granting(grant), span.as_ref());
+        let expected_bytes = grant
+            .and_then(|grant| usize::try_from(grant.0).ok())
+            .unwrap_or_default();
+        let answer = self
+            .0
+            .rpc
+            .call_expecting(member, kind, body, expected_bytes, timeout)
+            .await;
         let answer = answer
             .inspect_err(|error| traces::mark_failed(span.as_ref(), error))
             .map_err(|error| no_answer(&error))?;
@@ -337,7 +345,7 @@ impl Rpc for Member {
             } else {
                 None
             };
-            let reply = tokio::time::timeout(timeout.min(CALL_TIMEOUT_MAX), here.reply(request)).await;
+            let reply = tokio::time::timeout(timeout.min(CALL_TIMEOUT_MAX), here.reply(request, None)).await;
             return reply.map_err(|_| no_answer(&RpcError::Timeout(member)));
         }
         self.call_within(member, request, timeout).await
@@ -435,7 +443,7 @@ impl Replicas for Member {
             }
         };
         match answer {
-            Ok(Answer::Applied(result, timeline)) => {
+            Ok(Answer::Applied(result, timeline, _unread)) => {
                 self.count(group, Outcome::applied);
                 self.explain(&timeline);
                 self.add_command_spans(group, &timeline);
@@ -509,7 +517,7 @@ impl Replicas for Member {
         locks: Locks,
     ) -> Result<Result<RangeAnswer, StoreError>, KeyspaceError> {
         self.read_within(
-            (store.group(), MemoryUse::Range),
+            (store.group(), MemoryUse::Range, None),
             ReadSize::of_range(&range),
             move |fits| store.range_within(&range, locks, fits),
             |memory, answer| {
@@ -526,9 +534,11 @@ impl Replicas for Member {
         store: Arc<Store>,
         txn: Txn,
         locks: Locks,
+        grant: Option<MemoryGrant>,
     ) -> Result<Result<TxnAnswer, StoreError>, KeyspaceError> {
+        let purpose = grant.map_or(MemoryUse::Response, |_| MemoryUse::Copy);
         self.read_within(
-            (store.group(), MemoryUse::Response),
+            (store.group(), purpose, grant),
             ReadSize::of_txn(&txn),
             move |fits| store.read_txn_within(&txn, locks, fits),
             |memory, answer| {

@@ -4,7 +4,6 @@ mod fair_turns;
 pub(crate) mod member;
 pub(crate) mod member_call;
 mod read_turns;
-mod read_windows;
 pub(crate) mod revision_client;
 pub(crate) mod trace_header;
 mod write_turns;

@@ -22,6 +22,7 @@ use althing_raft::entry::SnapshotMeta;
 use althing_raft::ids::GroupId;
 use althing_routing::keyspace::lock_queues::LockQueues;
 use althing_routing::limits::tenants::Tenants;
+use althing_routing::limits::tenants::memory::UNCOUNTED_BYTES;
 use althing_routing::replicas::apply::{Applied, Batch, cut, facts};
 use althing_routing::watch::Feeds;
 use althing_shard::Item;
@@ -31,7 +32,7 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 /// Items that the event loop applies itself at most: some dozen microseconds, during which its thread serves no client.
@@ -46,6 +47,9 @@ const WRITE_OUT_WEIGHT: usize = HERE_UNWRITTEN_MAX / 2;
 const ENTRY_WEIGHT: usize = 1 << 10;
 /// A batch with larger responses is cut: they are counted against the memory budget only after it.
 const BATCH_RESPONSE_BYTES_MAX: u64 = 4 << 20;
+
+/// Longest wait for the tasks of clients before one batch.
+const CLIENTS_WAIT_MAX: Duration = Duration::from_millis(250);
 
 /// What the event loop and the apply thread share.
 pub(crate) struct Applier {
@@ -232,10 +236,14 @@ impl Applier {
                 batches.push_front(items.split_off(count));
             }
             let batch = decode(store.applied(), items.clone());
-            if items.len() > 1 && response_bytes(store, &batch) > BATCH_RESPONSE_BYTES_MAX {
+            let responses = response_bytes(store, &batch);
+            if items.len() > 1 && responses > BATCH_RESPONSE_BYTES_MAX {
                 batches.push_front(items.split_off(items.len() / 2));
                 batches.push_front(items);
                 continue;
+            }
+            if responses > UNCOUNTED_BYTES {
+                self.wait_for_clients();
             }
             match self.apply_batch(group, store, &batch, committed) {
                 Ok(()) if digest_after.is_some() => self.groups.digests.reached(store),
@@ -253,6 +261,14 @@ impl Applier {
         self.count_off(group, count - left.len());
         if !left.is_empty() {
             self.parked().entry(group).or_default().extend(left);
+        }
+    }
+
+    /// Lets their tasks take the results so far. On a busy machine this thread could make hundreds of large ones before.
+    fn wait_for_clients(&self) {
+        let end = self.clock.instant() + CLIENTS_WAIT_MAX;
+        while self.pending_requests.is_backlogged() && self.clock.instant() < end {
+            std::thread::sleep(Duration::from_millis(1));
         }
     }
 

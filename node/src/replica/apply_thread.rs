@@ -193,7 +193,9 @@ impl ApplyThread {
     fn take_changes(&self, active: &mut ActiveGroups) -> bool {
         let changed = self.applier.groups.take_changed();
         for group in &changed {
-            let size = self.applier.groups.get(*group).map(|store| GroupSize {
+            let groups = &self.applier.groups;
+            let store = groups.get(*group).inspect(|store| groups.measure(*group, store));
+            let size = store.map(|store| GroupSize {
                 unwritten_bytes: store.pending_bytes() as u64,
                 has_full_batch: store.has_full_batch(),
                 index_bytes: store.limited_index_bytes(),
@@ -324,6 +326,7 @@ impl ApplyThread {
     /// Takes a group away. What it leaves in the engine is deleted a little at a time, by this handle of it.
     fn retire(&self, group: GroupId) -> Option<Arc<Store>> {
         let store = self.applier.groups.get(group)?;
+        self.applier.groups.leaving.fetch_add(1, Ordering::AcqRel);
         self.applier.groups.remove(group);
         self.imports.remove(group);
         self.applier.end_suspension(group);
@@ -462,7 +465,9 @@ impl ApplyThread {
         }
         for (group, store) in stores {
             active.indexes.set(group, store.limited_index_bytes());
+            self.applier.groups.measure(group, &store);
         }
+        self.applier.groups.leaving.store(leaving.len(), Ordering::Release);
         if busy.is_empty() {
             paused
                 .then_some(now + SWEEP_PAUSE)

@@ -41,7 +41,15 @@ pub(crate) fn run(kicks: &Receiver<()>, shared: &Shared, disk_space: &DiskSpace)
             Err(RecvTimeoutError::Disconnected) => true,
         };
         // It takes little and lets the log be cut. Without room for that the log keeps what it has; it is the truth.
-        let roomy = disk_space.takes_cleaning(disk_space.free());
+        let free = disk_space.free();
+        let roomy = disk_space.takes_cleaning(free);
+        let tell = |group, position| {
+            shared.event_loops.tell(if disk_space.takes_extras(free) {
+                Event::Checkpointed { group, position }
+            } else {
+                Event::DropTail { group, position }
+            });
+        };
         let mut behind = Vec::new();
         for (group, mvcc) in shared.groups.all().into_iter().filter(|_| roomy) {
             // Some work comes without an entry, such as the remains of an abandoned import.
@@ -49,7 +57,7 @@ pub(crate) fn run(kicks: &Receiver<()>, shared: &Shared, disk_space: &DiskSpace)
             let position = mvcc.applied().position;
             if done.is(group, &mvcc, position) {
                 // What the log keeps for members that are behind ends with time, also where nothing is written.
-                shared.event_loops.tell(Event::Checkpointed { group, position });
+                tell(group, position);
             } else {
                 behind.push((group, mvcc));
             }
@@ -62,7 +70,7 @@ pub(crate) fn run(kicks: &Receiver<()>, shared: &Shared, disk_space: &DiskSpace)
             if present.is_some_and(|present| Arc::ptr_eq(&present, &mvcc)) {
                 done.0.insert(group, (Arc::downgrade(&mvcc), position));
                 shared.status.set_durable(group, position);
-                shared.event_loops.tell(Event::Checkpointed { group, position });
+                tell(group, position);
             }
         }
         done.forget_gone();

@@ -19,7 +19,6 @@ use althing_api::keyspace::KeyspaceError;
 use althing_store::{CleaningScope, Defragmented, SledOptions, SledStore, SpaceUse, StateStore, StoreError};
 use due::{SLED_FACTOR, StoreFill};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
@@ -41,7 +40,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_millis(50);
 /// How much of its time the work takes from others.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Pace {
-    /// Half of it: a client waits for the end.
+    /// Half of it: someone waits for the end.
     Brisk,
     /// A fifth, or half while the files are out of proportion.
     Gentle,
@@ -56,6 +55,26 @@ impl Pace {
             (Self::KeepingUp, true) => 0,
             (Self::Brisk, _) | (Self::Gentle, true) => 1,
             (Self::Gentle | Self::KeepingUp, false) => 4,
+        }
+    }
+}
+
+/// Why sled's rows are copied.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum CopyCause {
+    /// A client has asked. The value log is cleaned before.
+    Client,
+    /// The file has grown.
+    Garbage,
+    /// The files must lose the bytes of removed rows. The value log loses them before.
+    Erasure,
+}
+
+impl CopyCause {
+    fn pace(self) -> Pace {
+        match self {
+            Self::Client | Self::Erasure => Pace::Brisk,
+            Self::Garbage => Pace::Gentle,
         }
     }
 }
@@ -77,6 +96,8 @@ pub(crate) enum DefragError {
     /// The state store refused or failed. It is what it was.
     #[error(transparent)]
     Store(#[from] StoreError),
+    #[error("the volume is full, or the node is going down")]
+    Interrupted,
     /// The node is going down.
     #[error("the node is going down")]
     Stopped,
@@ -111,8 +132,8 @@ pub(crate) struct Defragmenter {
     cache_bytes: u64,
     /// Held by the defragmentation that runs, also after its client has given up.
     turn: Arc<Mutex<()>>,
-    /// See [`StoreFill::is_behind`].
-    is_behind: AtomicBool,
+    /// What the last look has found.
+    fill: parking_lot::Mutex<Option<StoreFill>>,
 }
 
 impl Defragmenter {
@@ -127,7 +148,7 @@ impl Defragmenter {
             metrics: Arc::clone(&setup.metrics),
             cache_bytes: setup.budgets.store_cache,
             turn: Arc::default(),
-            is_behind: AtomicBool::default(),
+            fill: parking_lot::Mutex::default(),
         }
     }
 
@@ -143,17 +164,26 @@ impl Defragmenter {
     /// If there is no room for it, or the disk refuses.
     pub(crate) async fn defragment(self: &Arc<Self>) -> Result<Defragmented, DefragError> {
         let turn = Arc::clone(&self.turn).lock_owned().await;
-        self.run(turn, Pace::Brisk).await
+        self.run(turn, CopyCause::Client).await
     }
 
-    async fn run(self: &Arc<Self>, turn: OwnedMutexGuard<()>, pace: Pace) -> Result<Defragmented, DefragError> {
+    /// Leaves no byte of the rows that were removed before, in any file of the store that a read does not keep open.
+    ///
+    /// # Errors
+    /// As of [`Self::defragment`].
+    pub(crate) async fn erase(self: &Arc<Self>) -> Result<(), DefragError> {
+        let turn = Arc::clone(&self.turn).lock_owned().await;
+        self.run(turn, CopyCause::Erasure).await.map(drop)
+    }
+
+    async fn run(self: &Arc<Self>, turn: OwnedMutexGuard<()>, cause: CopyCause) -> Result<Defragmented, DefragError> {
         self.wait_for_sweeps().await;
         self.note("started to defragment the state store".to_owned());
         let this = Arc::clone(self);
         // `apart` says why if the copy did not come to its end.
         let copied = apart(move || {
             let _turn = turn;
-            this.copy(pace)
+            this.copy(cause)
         });
         let done = copied.await.unwrap_or(Err(DefragError::Stopped));
         match &done {
@@ -194,10 +224,9 @@ impl Defragmenter {
         let mut last: Option<Instant> = None;
         move || {
             if let Some(last) = last {
+                let is_behind = self.fill.lock().is_some_and(StoreFill::is_behind);
                 // No batch is applied during a step, and the apply thread must get its turn.
-                std::thread::sleep(
-                    self.clock.instant().duration_since(last) * pace.pauses(self.is_behind.load(Ordering::Relaxed)),
-                );
+                std::thread::sleep(self.clock.instant().duration_since(last) * pace.pauses(is_behind));
             }
             last = Some(self.clock.instant());
             !self.replicas.is_stopping()
@@ -236,6 +265,13 @@ impl Defragmenter {
         Ok(())
     }
 
+    fn erase_values(&self, engine: &SledStore) -> Result<(), DefragError> {
+        let (disk_space, mut pause) = (&self.volume.disk_space, self.pauses(Pace::Brisk));
+        // sled never recovers from a write that finds no room.
+        let has_ended = engine.erase_removed_values(|| pause() && disk_space.takes_cleaning(disk_space.free()))?;
+        has_ended.then_some(()).ok_or(DefragError::Interrupted)
+    }
+
     /// Has sled free its segments for later writes.
     fn clean_segments(&self, engine: &SledStore) {
         let mut pause = self.pauses(Pace::Gentle);
@@ -247,16 +283,18 @@ impl Defragmenter {
         }
     }
 
-    fn copy(&self, pace: Pace) -> Result<Defragmented, DefragError> {
+    fn copy(&self, cause: CopyCause) -> Result<Defragmented, DefragError> {
         let engine = self.engine().ok_or(DefragError::Stopped)?;
         let before = engine.size_on_disk()?;
-        if pace == Pace::Brisk {
-            self.shrink_value_log(&engine)?;
+        match cause {
+            CopyCause::Client => self.shrink_value_log(&engine)?,
+            CopyCause::Erasure => self.erase_values(&engine)?,
+            CopyCause::Garbage => {}
         }
         let in_use = SLED_FACTOR * engine.space_use()?.sled_rows;
         let disk_space = &self.volume.disk_space;
         // A copy that no client has asked for must not make the member refuse writes.
-        let spares_writes = pace == Pace::Gentle && !self.volume.short_of_space();
+        let spares_writes = cause != CopyCause::Client && !self.volume.short_of_space();
         let kept = if spares_writes { disk_space.free_again() } else { 0 };
         let fits = || disk_space.takes_copy(in_use, kept);
         let fits = fits() || !spares_writes && disk_space.clear() && fits();
@@ -268,7 +306,7 @@ impl Defragmenter {
         let options = SledOptions {
             cache_bytes: self.cache_bytes,
         };
-        let (mut is_full, mut pause) = (false, self.pauses(pace));
+        let (mut is_full, mut pause) = (false, self.pauses(cause.pace()));
         let go_on = || {
             let is_running = pause();
             let free = disk_space.free();
@@ -287,7 +325,7 @@ impl Defragmenter {
         self.metrics.store_bytes.set(i64::try_from(on_disk).unwrap_or(i64::MAX));
         let is_short = self.volume.short_of_space();
         let fill = StoreFill { space, is_short };
-        self.is_behind.store(fill.is_behind(), Ordering::Relaxed);
+        *self.fill.lock() = Some(fill);
         Some(fill)
     }
 
@@ -330,7 +368,7 @@ impl Defragmenter {
             let (started, this) = (now(), Arc::clone(self));
             if started >= next_copy && fill.is_copy_due(last_copy) {
                 // It says itself what came of it; what was in its way may have changed next time.
-                if self.run(turn, Pace::Gentle).await.is_ok() {
+                if self.run(turn, CopyCause::Garbage).await.is_ok() {
                     last_copy = self.fill(&engine).map_or(last_copy, |fill| fill.space);
                 }
                 next_copy = rest(started);

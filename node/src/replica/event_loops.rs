@@ -68,6 +68,7 @@ impl EventLoops {
             | Event::Retire { group, .. }
             | Event::Applied { group, .. }
             | Event::Checkpointed { group, .. }
+            | Event::DropTail { group, .. }
             | Event::SnapshotBegun { group, .. }
             | Event::Forgotten { group, .. }
             | Event::SnapshotSent { group, .. }

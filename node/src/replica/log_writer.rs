@@ -53,6 +53,14 @@ pub(crate) struct Writer {
     pub(crate) reader: SyncSender<UnreadAppend>,
     /// Measures the volume.
     pub(crate) disk_space: DiskSpace,
+    pub(crate) erasure: Option<LogErasure>,
+}
+
+/// An erasure that was asked for.
+pub(crate) struct LogErasure {
+    done: oneshot::Sender<()>,
+    has_begun: bool,
+    next_step: Instant,
 }
 
 impl Writer {
@@ -76,9 +84,11 @@ impl Writer {
                 self.make_room();
                 self.wait.end();
             }
+            self.erase_some();
+            let step = self.erasure.as_ref().map(|erasure| erasure.next_step);
             let retry = self.wal.wants_space().then(|| now + RETRY_INTERVAL);
             let look = self.has_extras().then_some(look_at);
-            let Some(jobs) = self.mailbox.take(retry.into_iter().chain(look).min()) else {
+            let Some(jobs) = self.mailbox.take(retry.into_iter().chain(look).chain(step).min()) else {
                 return;
             };
             self.wait.begin(self.clock);
@@ -124,6 +134,7 @@ impl Writer {
                     groups.iter().for_each(|group| self.wal.forget(*group));
                     Ok(())
                 }
+                WalJob::Erase(_) => Ok(()),
             };
             match result {
                 Ok(()) => break,
@@ -149,6 +160,13 @@ impl Writer {
         match job {
             WalJob::Write { token, .. } => last[loop_of_token(token)] = Some(token),
             WalJob::WriteFor { done, .. } => others.push(done),
+            WalJob::Erase(done) => {
+                self.erasure = Some(LogErasure {
+                    done,
+                    has_begun: false,
+                    next_step: self.clock.instant(),
+                })
+            }
             WalJob::Compact { .. } | WalJob::Send(_) | WalJob::Forget(_) => {}
         }
         true
@@ -187,6 +205,37 @@ impl Writer {
             // Full: the append is lost, as it might be on the way.
             Ok(unread) => drop(self.reader.try_send(unread)),
             Err(forgotten) => self.event_loops.tell(forgotten.into()),
+        }
+    }
+
+    /// Does a step of the erasure, if one is due. It takes half of the time, and begins only while a further segment fits beside the reserve.
+    fn erase_some(&mut self) {
+        let began = self.clock.instant();
+        let Some(mut erasure) = self.erasure.take_if(|erasure| erasure.next_step <= began) else {
+            return;
+        };
+        self.wait.begin(self.clock);
+        let stepped = if erasure.has_begun {
+            self.wal.erase_some()
+        } else if self.disk_space.takes_segment_ahead(self.wal.next_bytes()) {
+            erasure.has_begun = true;
+            self.wal.begin_erasure().map(|()| true)
+        } else {
+            Ok(false)
+        };
+        self.wait.end();
+        let ended = self.clock.instant();
+        erasure.next_step = match stepped {
+            Ok(true) => ended + ended.duration_since(began),
+            Ok(false) | Err(WalError::NoSpace { .. }) => ended + ROOM_INTERVAL,
+            Err(error) => die("the log cannot be erased", &error),
+        };
+        if erasure.has_begun && !self.wal.is_erasing() {
+            self.report_size();
+            // The caller may be gone with its node.
+            let _ = erasure.done.send(());
+        } else {
+            self.erasure = Some(erasure);
         }
     }
 
@@ -348,6 +397,7 @@ mod tests {
             syncs: Arc::default(),
             reader: sync_channel(1).0,
             disk_space: DiskSpace::new(dir.path().to_owned(), 0),
+            erasure: None,
         };
         let starved = Arc::clone(&writer.starved);
         let thread = std::thread::spawn(move || writer.run());

@@ -58,6 +58,8 @@ pub(crate) enum WalJob {
     Send(StoredAppend),
     /// Forget groups that will never be here again, with their terms and votes.
     Forget(Vec<GroupId>),
+    /// Rid the files of all entries that are no longer live, and say when that is done.
+    Erase(oneshot::Sender<()>),
 }
 
 /// A message to the apply thread, which handles them in order.

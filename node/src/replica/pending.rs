@@ -9,16 +9,20 @@ use crate::replica::event_loops::loop_of_token;
 use crate::runtime::WorkerId;
 use crate::telemetry::timeline::Timeline;
 use althing_raft::io::RequestId;
+use althing_routing::limits::tenants::memory::{UNCOUNTED_BYTES, result_bytes};
 use althing_shard::{Done, Refusal, WriteToken};
 use althing_store::CommandResult;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 /// Syncs of the log whose times are remembered for traces: some seconds' worth.
 const SYNCS_MAX: usize = 4_096;
+
+const UNREAD_BYTES_MAX: u64 = 8 << 20;
 
 /// The beginning and end of the syncs of one event loop.
 type SyncTimes = VecDeque<(WriteToken, Instant, Instant)>;
@@ -27,9 +31,22 @@ type SyncTimes = VecDeque<(WriteToken, Instant, Instant)>;
 #[derive(Debug)]
 pub(crate) enum Answer {
     /// The state machine's result of a command.
-    Applied(CommandResult, Timeline),
+    Applied(CommandResult, Timeline, Option<UnreadResult>),
     /// The event loop's own answer.
     Host(Result<Done, Refusal>),
+}
+
+/// The bytes of a result that its task has not taken yet. Only that task counts it against the memory budget, or drops it.
+#[derive(Debug)]
+pub(crate) struct UnreadResult {
+    all: Arc<AtomicU64>,
+    bytes: u64,
+}
+
+impl Drop for UnreadResult {
+    fn drop(&mut self) {
+        self.all.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
 }
 
 struct Waiter {
@@ -85,6 +102,8 @@ impl Deliveries {
 #[derive(Default)]
 pub(crate) struct PendingRequests {
     next: AtomicU64,
+    /// Of all [`UnreadResult`]s.
+    unread_bytes: Arc<AtomicU64>,
     /// One per thread that serves sockets; without any, answers are delivered where they are found.
     workers: Vec<Mailbox<Vec<Delivery>>>,
     readers: Mutex<BTreeMap<RequestId, Vec<Reader>>>,
@@ -236,11 +255,29 @@ impl PendingRequests {
                     applied: Some(applied),
                     ..timeline
                 };
-                deliveries.add(worker, Delivery::Request(answer, Answer::Applied(result, timeline)));
+                let unread = self.count_unread(&result);
+                deliveries.add(
+                    worker,
+                    Delivery::Request(answer, Answer::Applied(result, timeline, unread)),
+                );
             }
         }
         drop(all);
         self.dispatch(deliveries);
+    }
+
+    fn count_unread(&self, result: &CommandResult) -> Option<UnreadResult> {
+        let bytes = result.result.as_ref().map_or(0, result_bytes);
+        (bytes > UNCOUNTED_BYTES).then(|| {
+            self.unread_bytes.fetch_add(bytes, Ordering::Relaxed);
+            let all = Arc::clone(&self.unread_bytes);
+            UnreadResult { all, bytes }
+        })
+    }
+
+    /// Whether the tasks of clients are so far behind that no further results should be made.
+    pub(crate) fn is_backlogged(&self) -> bool {
+        self.unread_bytes.load(Ordering::Relaxed) > UNREAD_BYTES_MAX
     }
 
     /// Remembers when a write was synced.
@@ -286,5 +323,31 @@ mod tests {
         // The command may still be applied later.
         pending_requests.complete([(old, Err(Refusal::LeaderChanged))]);
         assert!(pending_requests.lock().is_empty());
+    }
+
+    #[test]
+    fn results_are_a_backlog_until_their_tasks_take_them_or_go() {
+        use althing_store::ops::{KeyValue, OpResult, Revision};
+        let pending_requests = PendingRequests::default();
+        let prev = KeyValue {
+            value: vec![0; 1 << 20].into(),
+            ..KeyValue::default()
+        };
+        let result = CommandResult {
+            revision: Revision(2),
+            result: Ok(OpResult::Put { prev: Some(prev) }),
+        };
+        let (requests, mut answers): (Vec<_>, Vec<_>) = (0..9).map(|_| pending_requests.add()).unzip();
+        let submitted = pending_requests.lock()[&requests[0]].timeline.submitted;
+        pending_requests.applied(
+            requests.into_iter().map(|request| (request, result.clone())),
+            submitted,
+            submitted,
+            drop,
+        );
+        answers.pop();
+        assert!(pending_requests.is_backlogged());
+        answers[0].try_recv().unwrap();
+        assert!(!pending_requests.is_backlogged());
     }
 }

@@ -155,6 +155,7 @@ impl Replicas {
         let wal_bytes = i64::try_from(wal.disk_bytes());
         shared.metrics.wal_bytes.set(wal_bytes.unwrap_or(i64::MAX));
         let writer = log_writer::Writer {
+            erasure: None,
             wal,
             mailbox: Arc::clone(&shared.wal),
             event_loops: Arc::clone(&shared.event_loops),

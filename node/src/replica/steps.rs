@@ -142,6 +142,16 @@ impl ReplicaSteps {
         Ok(())
     }
 
+    /// Rids the log's files of all entries that are no longer live.
+    ///
+    /// # Errors
+    /// If the node goes down first.
+    pub(crate) async fn erase_log(&self) -> Result<(), LifecycleError> {
+        let (done, erased) = oneshot::channel();
+        self.shared.wal.push(WalJob::Erase(done));
+        erased.await.map_err(|_| LifecycleError::Stopped)
+    }
+
     /// Has the log forget closed replicas with their terms and votes.
     pub(crate) fn forget_votes(&self, groups: Vec<GroupId>) {
         self.shared.wal.push(WalJob::Forget(groups));

@@ -25,7 +25,7 @@ use althing_routing::limits::tenants::Tenants;
 use althing_routing::replicas::group_status::GroupStatus;
 use althing_routing::replicas::member_info::MemberInfo;
 use althing_shard::lessor::shortest_ttl;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -46,6 +46,8 @@ pub(crate) struct LocalMember {
     /// The connections of clients.
     pub(crate) client_slots: Arc<ConnectionSlots>,
     pub(crate) defragmenter: Arc<Defragmenter>,
+    /// See `node/erasure.rs`.
+    pub(crate) erased_version: AtomicU64,
     pub(crate) scraper: Arc<Scraper>,
     pub(crate) memory: Arc<MemoryParts>,
     /// What the member remembers of itself.
@@ -169,6 +171,7 @@ impl LocalMember {
             client_slots,
             peer_health: Arc::clone(&replicas.health),
             defragmenter: Arc::new(defragmenter),
+            erased_version: AtomicU64::new(0),
             scraper: Arc::new(scraper),
             memory,
             recorder,

@@ -12,6 +12,7 @@ use althing_store::{Mvcc, SledStore};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 /// The state machine of one group, as this node keeps it.
 pub(crate) type Store = Mvcc<SledStore>;
@@ -25,6 +26,10 @@ pub(crate) struct Groups {
     stores: RwLock<BTreeMap<GroupId, Arc<Store>>>,
     /// Those that the apply thread has yet to look at.
     changed: Mutex<BTreeSet<GroupId>>,
+    /// What each takes of the volume without retained history, as the apply thread has last measured it.
+    stored_bytes: Mutex<BTreeMap<GroupId, u64>>,
+    /// How many have left, and still have rows in the engine.
+    pub(crate) leaving: AtomicUsize,
     /// Each [`SweepHurry`] has a clone of it.
     hurries: Arc<()>,
     /// Replicas that started after a loss of states, each with the start of its log and its commit index then.
@@ -118,6 +123,21 @@ impl Groups {
         self.damage.withholds() && (self.lacks(group, |(_, commit)| commit).is_some() || self.damage.record().is_some())
     }
 
+    /// Only the apply thread calls it, which also removes groups.
+    pub(crate) fn measure(&self, group: GroupId, store: &Store) {
+        let bytes = store.rows_size().without_retained();
+        self.stored_bytes.lock().insert(group, bytes);
+    }
+
+    /// It waits for no state machine.
+    pub(crate) fn stored_bytes(&self) -> Vec<(GroupId, u64)> {
+        self.stored_bytes
+            .lock()
+            .iter()
+            .map(|(group, bytes)| (*group, *bytes))
+            .collect()
+    }
+
     /// The bytes of each key index that count against the memory limit.
     pub(crate) fn index_bytes(&self) -> Vec<(GroupId, u64)> {
         let stores = self.all().into_iter();
@@ -128,6 +148,7 @@ impl Groups {
 
     pub(crate) fn remove(&self, group: GroupId) {
         self.stateless.write().remove(&group);
+        self.stored_bytes.lock().remove(&group);
         self.damage.set_dispute(group, None);
         self.stores.write().remove(&group);
         self.note_change(group);

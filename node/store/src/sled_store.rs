@@ -32,6 +32,7 @@
 //! 14. Without its flusher sled frees segments too slowly; the host calls [`SledStore::clean_segments`] from time to time.
 //! 15. A start reads all of sled's file, and one small value keeps a page of the value log. So the host also calls
 //!     [`SledStore::clean_values`].
+//! 16. Both files keep the bytes of removed rows. [`SledStore::erase_removed_values`] and a defragmentation end that.
 
 mod backlog;
 mod broken;
@@ -52,6 +53,7 @@ mod removal;
 mod rows;
 mod segment_cleaning;
 mod value_cleaning;
+mod value_erasure;
 mod value_file;
 mod value_log;
 mod verify;

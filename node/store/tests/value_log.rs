@@ -228,3 +228,52 @@ fn a_damaged_value_is_not_moved_and_is_listed_for_its_repair() {
     );
     assert!(keys.get("lasting/7/4").is_some());
 }
+
+#[test]
+fn an_erasure_beside_writes_leaves_no_byte_of_removed_values_and_all_others() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = SledStore::open(dir.path(), OPTIONS).unwrap().0;
+    let mut expected = std::collections::BTreeMap::new();
+    let mut write = |keys: &mut dyn Iterator<Item = (String, Option<usize>)>| {
+        let mut batch = althing_store::Batch::default();
+        for (key, bytes) in keys {
+            if let Some(bytes) = bytes {
+                let value = key.repeat(bytes)[..bytes].to_owned();
+                batch.put(key.clone(), value.clone());
+                expected.insert(key, value);
+            } else {
+                batch.delete(key.clone());
+                expected.remove(&key);
+            }
+        }
+        engine.apply(batch).unwrap();
+    };
+    let key = |number: usize| format!("{number}-{}", ["SECRET", "stays"][number % 2]);
+    let sized = |number: usize| (key(number), Some(100 + number * 977 % 9_000));
+    for batch in 0..20 {
+        write(&mut (40 * batch..40 * (batch + 1)).map(sized));
+    }
+    write(&mut (0..800).step_by(2).map(|number| (key(number), None)));
+    let has_secret = |path: &Path| fs::read(path).unwrap().windows(6).any(|bytes| bytes == b"SECRET");
+    engine.checkpoint().unwrap();
+    engine.release_free_pages(|| true).unwrap();
+    assert!(has_secret(&values_file(dir.path())), "shared pages keep it");
+    assert!(!engine.erase_removed_values(|| false).unwrap());
+
+    let mut step = 0;
+    let beside = || {
+        step += 1;
+        write(&mut (0..20).map(|at| sized((step * 20 + at) * 14 % 800 + 1)));
+        true
+    };
+    assert!(engine.erase_removed_values(beside).unwrap());
+    engine.defragment(OPTIONS, || true).unwrap();
+    assert!(!engine.has_replaced_files().unwrap());
+    let files = fs::read_dir(SledStore::current_dir(dir.path()).unwrap().unwrap()).unwrap();
+    for path in files.map(|file| file.unwrap().path()).filter(|path| path.is_file()) {
+        assert!(!has_secret(&path), "{}", path.display());
+    }
+    for (key, value) in expected {
+        assert_eq!(engine.get(key.as_bytes()).unwrap().unwrap(), value);
+    }
+}

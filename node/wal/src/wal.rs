@@ -1,6 +1,7 @@
 //! Writing of batches and segments.
 
 mod bounds;
+mod erasure;
 mod groups;
 mod kept;
 mod laggards;
@@ -123,6 +124,8 @@ pub struct Wal {
     may_rewrite: bool,
     /// See [`Wal::set_cramped`].
     is_cramped: bool,
+    /// See [`Wal::begin_erasure`]: no segment up to this number stays or is used again.
+    erased_through: u64,
     /// The groups with kept entries.
     keeping: BTreeSet<GroupId>,
     /// See [`WalStats::let_go`].
@@ -278,6 +281,7 @@ impl Wal {
             durable_seq: next_seq - 1,
             spares: Vec::new(),
             is_cramped: false,
+            erased_through: 0,
             next_spare: 0,
             filling: None,
             out_of_space: false,

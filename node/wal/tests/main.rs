@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is the failure of the test")]
 
 mod crashes;
+mod erasure;
 mod kept;
 mod log;
 mod pitfalls;

@@ -634,6 +634,7 @@ fn a_deleted_tenant_comes_back_by_its_uid_until_it_is_purged() {
     harness.comes_to_print(&get, "keyspace blue serves");
     harness.refuses(&read, "there is no key");
     harness.refuses(&["purge", "t", uid], "has no tenant");
+    harness.comes_to_print(&["tenants", "t"], "Erased at");
 }
 
 #[test]

@@ -321,6 +321,7 @@ impl<P: Platform> CrossShard<P> {
                 | KeyspaceError::TooLarge
                 | KeyspaceError::TooManyShards { .. }
                 | KeyspaceError::MemoryLimit { .. }
+                | KeyspaceError::BeyondGrant { .. }
                 | KeyspaceError::Learner,
             ) => Answer::NotDone,
             Err(

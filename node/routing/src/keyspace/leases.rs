@@ -221,6 +221,7 @@ impl<P: Platform> KeyspaceRouter<P> {
                         | KeyspaceError::TooLarge
                         | KeyspaceError::TooManyShards { .. }
                         | KeyspaceError::MemoryLimit { .. }
+                        | KeyspaceError::BeyondGrant { .. }
                         | KeyspaceError::Stopped
                         | KeyspaceError::Learner
                         | KeyspaceError::NotLeader

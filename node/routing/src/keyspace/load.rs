@@ -38,6 +38,7 @@ pub(super) fn repeatable(failure: KeyspaceError) -> KeyspaceError {
         | KeyspaceError::TooLarge
         | KeyspaceError::TooManyShards { .. }
         | KeyspaceError::MemoryLimit { .. }
+        | KeyspaceError::BeyondGrant { .. }
         | KeyspaceError::Stopped
         | KeyspaceError::Learner
         | KeyspaceError::NotLeader

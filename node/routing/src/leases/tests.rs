@@ -504,7 +504,7 @@ fn a_command_that_the_log_cannot_hold_is_never_proposed() {
         command: crate::replicas::encoding::encoded(&put),
         wait: Duration::ZERO,
     };
-    let answer = block_on(layer.answer(of_other_member));
+    let answer = block_on(layer.answer(of_other_member, None));
     assert_eq!(answer, ShardResponse::Failure(KeyspaceError::TooLarge));
     let keyspace = KeyspaceRouter::new(KeyspaceId::FIRST, &layer);
     assert_eq!(block_on(keyspace.execute(put)).err(), Some(KeyspaceError::TooLarge));

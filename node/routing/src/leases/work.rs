@@ -94,6 +94,7 @@ fn is_unknown(failure: &KeyspaceError) -> bool {
         | KeyspaceError::TooLarge
         | KeyspaceError::TooManyShards { .. }
         | KeyspaceError::MemoryLimit { .. }
+        | KeyspaceError::BeyondGrant { .. }
         | KeyspaceError::Learner => false,
     }
 }

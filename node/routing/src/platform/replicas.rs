@@ -3,6 +3,7 @@
 use crate::health::MemberHealth;
 use crate::keyspace::lock_queues::LockQueues;
 use crate::limits::tenants::Tenants;
+use crate::limits::tenants::memory::MemoryGrant;
 use crate::replicas::lifecycle::{LifecycleError, ReplicaRegister};
 use crate::rpc::replica_command::ViewDto;
 use crate::watch::Feeds;
@@ -220,12 +221,13 @@ pub trait Replicas: Sized {
         locks: Locks,
     ) -> impl Future<Output = Result<Result<RangeAnswer, StoreError>, KeyspaceError>>;
 
-    /// Runs a transaction that only reads, where it may take a while.
+    /// Runs a transaction that only reads, where it may take a while. Beyond another member's grant, it reads nothing.
     fn read_txn(
         &self,
         store: Arc<Store<Self>>,
         txn: Txn,
         locks: Locks,
+        grant: Option<MemoryGrant>,
     ) -> impl Future<Output = Result<Result<TxnAnswer, StoreError>, KeyspaceError>>;
 
     /// Reads history where it may take a while.

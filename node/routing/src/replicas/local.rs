@@ -2,7 +2,7 @@
 //! gate. It does not know keyspaces.
 
 use crate::keyspace::lock_queues::WaitOutcome;
-use crate::limits::tenants::memory::{MemoryUse, Reservation, UNCOUNTED_BYTES, result_bytes};
+use crate::limits::tenants::memory::{MemoryGrant, MemoryUse, Reservation, UNCOUNTED_BYTES, result_bytes};
 use crate::platform::{Platform, PlatformEvent, ReplicaError, Store};
 use crate::queue::make_way;
 use crate::revisions::shared_resolves::SharedResolves;
@@ -149,12 +149,20 @@ impl<P: Platform> LocalReplicas<P> {
         }
     }
 
+    /// Weighs a command. Returns the memory of its response.
+    ///
+    /// # Errors
+    /// As of `weigh`.
+    pub(crate) async fn response_bytes(&self, group: GroupId, command: &Command) -> Result<u64, KeyspaceError> {
+        Ok(self.weigh(group, Weighing::of(command)).await? + self.store(group)?.single_keys_bytes(command))
+    }
+
     /// Weighs a command, and reserves the memory of its response.
     ///
     /// # Errors
     /// As of `weigh`, and `MemoryLimit`.
     pub(crate) async fn admit(&self, group: GroupId, command: &Command) -> Result<Reservation, KeyspaceError> {
-        let bytes = self.weigh(group, Weighing::of(command)).await? + self.store(group)?.single_keys_bytes(command);
+        let bytes = self.response_bytes(group, command).await?;
         // The member that runs a cross-shard transaction reserves for all its parts.
         if bytes <= UNCOUNTED_BYTES || matches!(command, Command::Shard(_)) {
             return Ok(Reservation::default());
@@ -295,10 +303,11 @@ impl<P: Platform> LocalReplicas<P> {
         group: GroupId,
         terms: ReadTerms,
         txn: Txn,
+        grant: Option<MemoryGrant>,
     ) -> Result<CommandResult, KeyspaceError> {
         if let Some(range) = single_key(&txn) {
             // The read of another member's client needs no change of threads either.
-            return Ok(self
+            let answer = self
                 .range(group, terms, range)
                 .await?
                 .map_or_else(refused, |(revision, found)| CommandResult {
@@ -307,7 +316,11 @@ impl<P: Platform> LocalReplicas<P> {
                         succeeded: true,
                         results: vec![(revision, OpResult::Range(found))],
                     }),
-                }));
+                });
+            if let (Some(grant), Ok(result)) = (grant, &answer.result) {
+                grant.check(result_bytes(result))?;
+            }
+            return Ok(answer);
         }
         let store = self.store(group)?;
         let mut locks = locks(terms, names_revision(&txn));
@@ -323,7 +336,7 @@ impl<P: Platform> LocalReplicas<P> {
             self.catch_up(group, footprint::read_txn(&txn), terms.serializable)
                 .await?;
         }
-        let read = self.platform.read_txn(store, txn, locks).await?;
+        let read = self.platform.read_txn(store, txn, locks, grant).await?;
         Ok(match read.map_err(|error| self.broken(&error))? {
             Ok((revision, result)) => CommandResult {
                 revision,

@@ -11,6 +11,7 @@
 //!          Watch (9)   : a request of `crate::watch`
 //!          Hash (11)   : group u64 | from i64 | upto i64; 0: the present revision
 //!          Batch (12: writes, 13: keys, 14: ranges) : group u64 | (length u32 | command or key) ...
+//!          Granted (15): bytes u64 | ask; from protocol 2 on
 //! reply := Answer (1)  : answer of the state machine (`althing_store::answer`)
 //!          Failure (2) : kind u8; at the memory limit also: needed MiB u32 | budget MiB u32
 //!          Stamp (3)   : first revision i64
@@ -20,12 +21,14 @@
 //!          Watch (9)   : a response of `crate::watch`
 //!          Hash (11)   : sum u64 | from i64 | upto i64
 //!          Batch (12)  : (length u32 | Answer or Failure) ...
+//!          BeyondGrant (15): needed bytes u64
 //! ```
 //!
 //! Little-endian. Commands are as in the log. A witness is `member u64 | term u64`: the member that asks, and the latest
 //! term of the group that it knows. The tags from 240 on are the node's, for the context of a trace.
 
 use crate::leases::message::{LeaseRequest, LeaseResponse};
+use crate::limits::tenants::memory::MemoryGrant;
 pub use crate::rpc::forwarding::message::RequestBatch;
 use crate::rpc::forwarding::message::{BatchKind, decode_responses, encode_responses};
 use crate::watch::{WatchRequest, WatchResponse};
@@ -228,6 +231,8 @@ pub(crate) fn decode_witness(bytes: &mut Bytes) -> Option<Witness> {
 /// Room for what precedes a command, and for most messages without one.
 const HEAD_BYTES: usize = 64;
 
+const GRANT_TAG: u8 = 15;
+
 const SERIALIZABLE: u8 = 1;
 const SETTLED: u8 = 2;
 const OWN_KEYS: u8 = 4;
@@ -236,12 +241,22 @@ impl ShardRequest {
     /// As bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
+        self.encode_granting(None)
+    }
+
+    /// The same, with what its response may take.
+    #[must_use]
+    pub fn encode_granting(&self, grant: Option<MemoryGrant>) -> Bytes {
         let command_bytes = if let Self::Execute { command, .. } = self {
             command.len()
         } else {
             0
         };
         let mut out = BytesMut::with_capacity(HEAD_BYTES + command_bytes);
+        if let Some(grant) = grant {
+            out.put_u8(GRANT_TAG);
+            out.put_u64_le(grant.0);
+        }
         match self {
             Self::Execute { group, command, wait } => {
                 out.put_u8(if wait.is_zero() { 1 } else { 6 });
@@ -301,6 +316,19 @@ impl ShardRequest {
             }
         }
         out.freeze()
+    }
+
+    /// From the bytes of [`Self::encode_granting`].
+    ///
+    /// # Errors
+    /// If they are anything else.
+    pub fn decode_granted(mut bytes: Bytes) -> Result<(Self, Option<MemoryGrant>), ShardMessageError> {
+        let (short, mut grant) = (ShardMessageError::Short(bytes.len()), None);
+        if bytes.first() == Some(&GRANT_TAG) {
+            bytes.advance(1);
+            grant = Some(MemoryGrant(bytes.try_get_u64_le().map_err(|_| short)?));
+        }
+        Ok((Self::decode(bytes)?, grant))
     }
 
     /// From bytes.
@@ -426,6 +454,10 @@ impl ShardResponse {
                 out.put_u32_le(*needed_mib);
                 out.put_u32_le(*budget_mib);
             }
+            Self::Failure(KeyspaceError::BeyondGrant { bytes }) => {
+                out.put_u8(GRANT_TAG);
+                out.put_u64_le(*bytes);
+            }
             Self::Failure(failure) => {
                 let number = FAILURES.iter().position(|known| known == failure);
                 out.put_u8(2);
@@ -490,6 +522,9 @@ impl ShardResponse {
                     },
                 ))
             }
+            GRANT_TAG => Ok(Self::Failure(KeyspaceError::BeyondGrant {
+                bytes: bytes.try_get_u64_le().map_err(|_| short)?,
+            })),
             3 => Ok(Self::Stamp(Revision(bytes.try_get_i64_le().map_err(|_| short)?))),
             4 => Ok(Self::Control(bytes)),
             5 => Ok(Self::Newest(Newest {
@@ -664,5 +699,16 @@ mod tests {
         for bytes in [&b""[..], b"\x09", b"\x03\x00\x00", b"\x02", b"\x02\x63", b"\x01\x02"] {
             assert!(ShardResponse::decode(Bytes::from_static(bytes)).is_err(), "{bytes:?}");
         }
+    }
+
+    #[test]
+    fn a_grant_and_the_size_that_exceeds_it_are_read_back() {
+        let request = ShardRequest::Control("{}".into());
+        for grant in [None, Some(MemoryGrant(7 << 32))] {
+            let decoded = ShardRequest::decode_granted(request.encode_granting(grant));
+            assert_eq!(decoded, Ok((request.clone(), grant)));
+        }
+        let refusal = ShardResponse::Failure(KeyspaceError::BeyondGrant { bytes: 7 << 32 });
+        assert_eq!(ShardResponse::decode(refusal.encode()), Ok(refusal));
     }
 }

@@ -70,6 +70,7 @@ impl RetryState {
             | KeyspaceError::TooLarge
             | KeyspaceError::TooManyShards { .. }
             | KeyspaceError::MemoryLimit { .. }
+            | KeyspaceError::BeyondGrant { .. }
             | KeyspaceError::Stopped
             | KeyspaceError::Learner
             | KeyspaceError::BadTransferee => return Err(failure),

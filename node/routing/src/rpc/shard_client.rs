@@ -161,6 +161,7 @@ fn judge(ask: &ShardRequest, answer: Result<ShardResponse, CallError>) -> Verdic
             | KeyspaceError::TooLarge
             | KeyspaceError::TooManyShards { .. }
             | KeyspaceError::MemoryLimit { .. }
+            | KeyspaceError::BeyondGrant { .. }
             | KeyspaceError::BadTransferee => Verdict::Ended(failure),
         },
         Ok(reply) => Verdict::Done(reply),

@@ -445,7 +445,15 @@ impl MultiRaft {
                 self.addresses.applied(group, table);
                 self.turn.peers = true;
             }
-            Event::Checkpointed { group, position } => self.checkpointed(now, group, position),
+            Event::Checkpointed { group, position } => self.checkpointed(now, group, position, self.config.cut),
+            Event::DropTail { group, position } => {
+                let policy = TruncationPolicy {
+                    tail_entries: 0,
+                    step_entries: 1,
+                    ..self.config.cut
+                };
+                self.checkpointed(now, group, position, policy);
+            }
             Event::SnapshotBegun { group, to, covers } => self.step(now, group, Input::SnapshotBegun { to, covers }),
             Event::Forgotten { group, up_to } => self.step(now, group, Input::Forgotten(up_to)),
             Event::SnapshotSent { group, to, covered } => self.step(now, group, Input::SnapshotSent { to, covered }),
@@ -540,12 +548,12 @@ impl MultiRaft {
         self.step(now, id, Input::Applied(position.index));
     }
 
-    fn checkpointed(&mut self, now: Now, id: GroupId, position: LogPosition) {
+    fn checkpointed(&mut self, now: Now, id: GroupId, position: LogPosition, policy: TruncationPolicy) {
         let Some(group) = self.groups.get(&id) else { return };
         let allowance = self.log_budget.allowance(id, group.raft.view().log_bytes);
         let policy = TruncationPolicy {
-            log_bytes_max: self.config.cut.log_bytes_max.min(allowance),
-            ..self.config.cut
+            log_bytes_max: policy.log_bytes_max.min(allowance),
+            ..policy
         };
         let cut = group.cut(now, policy, position);
         if let Some((up_to, keep_after)) = cut {

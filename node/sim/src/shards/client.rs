@@ -454,6 +454,7 @@ async fn serve(shell: &Shell, ask: Ask) -> End {
             | KeyspaceError::TooLarge
             | KeyspaceError::TooManyShards { .. }
             | KeyspaceError::MemoryLimit { .. }
+            | KeyspaceError::BeyondGrant { .. }
             | KeyspaceError::BadTransferee => End::Failed(format!("{failure:?}")),
         },
     }

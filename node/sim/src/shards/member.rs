@@ -15,6 +15,7 @@ use althing_routing::health::{MemberHealth, MemberVitals, Sickness};
 use althing_routing::keyspace::KeyspaceRouter;
 use althing_routing::keyspace::lock_queues::LockQueues;
 use althing_routing::limits::tenants::Tenants;
+use althing_routing::limits::tenants::memory::MemoryGrant;
 use althing_routing::platform::{
     CallError, ChangesAnswer, Env, GroupRequest, HashAnswer, Platform, PlatformEvent, ReplicaError, Replicas, Rpc,
     TxnAnswer,
@@ -95,7 +96,7 @@ impl Shell {
             | ShardRequest::Lease { .. }
             | ShardRequest::Watch(_)
             | ShardRequest::Batch { .. }
-            | ShardRequest::Hash { .. } => self.layer.answer(request).await,
+            | ShardRequest::Hash { .. } => self.layer.answer(request, None).await,
         }
     }
 }
@@ -291,6 +292,7 @@ impl Replicas for Node {
         store: Arc<Store>,
         txn: Txn,
         locks: Locks,
+        _: Option<MemoryGrant>,
     ) -> Result<Result<TxnAnswer, StoreError>, KeyspaceError> {
         self.read_late().await;
         Ok(store.read_txn_with(&txn, locks))

@@ -137,6 +137,7 @@ pub(super) fn applied_groups(events: &[Event]) -> BTreeSet<GroupId> {
         | Event::Written(_)
         | Event::Members { .. }
         | Event::Checkpointed { .. }
+        | Event::DropTail { .. }
         | Event::SnapshotBegun { .. }
         | Event::Forgotten { .. }
         | Event::SnapshotSent { .. }

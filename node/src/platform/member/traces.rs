@@ -80,10 +80,10 @@ impl Member {
         ))
     }
 
-    pub(super) fn encode_call(request: &ShardRequest, span: Option<&Context>) -> Bytes {
+    pub(super) fn encode_call(request: Bytes, span: Option<&Context>) -> Bytes {
         match span {
-            Some(span) => TracedCall::Request(request.encode()).encode(span),
-            None => request.encode(),
+            Some(span) => TracedCall::Request(request).encode(span),
+            None => request,
         }
     }
 

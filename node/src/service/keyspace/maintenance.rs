@@ -212,7 +212,7 @@ impl RoutedKeyspace {
         match self.member.defragmenter.defragment().await {
             Ok(_) => Ok(self.header()),
             Err(DefragError::NoRoom { .. }) => Err(OpError::NoSpace.into()),
-            Err(DefragError::Store(_) | DefragError::Stopped) => Err(KeyspaceError::Stopped),
+            Err(DefragError::Store(_) | DefragError::Interrupted | DefragError::Stopped) => Err(KeyspaceError::Stopped),
         }
     }
 }

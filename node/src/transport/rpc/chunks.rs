@@ -30,55 +30,71 @@ pub(super) struct RpcMessage<T> {
     pub(super) with: T,
 }
 
-/// Parcels that are being written, in turn.
+/// Parcels that are being written.
 pub(super) struct Outbox<T> {
     says: Says,
-    waiting: VecDeque<RpcMessage<T>>,
+    /// Those of one piece.
+    small: VecDeque<RpcMessage<T>>,
+    /// The others, which take turns.
+    large: VecDeque<RpcMessage<T>>,
 }
 
 impl<T> Outbox<T> {
     pub(super) fn new(says: Says) -> Self {
         Self {
             says,
-            waiting: VecDeque::new(),
+            small: VecDeque::new(),
+            large: VecDeque::new(),
         }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
+        self.small.is_empty() && self.large.is_empty()
     }
 
     /// Adds them behind those that wait.
     pub(super) fn extend(&mut self, parcels: impl IntoIterator<Item = RpcMessage<T>>) {
-        self.waiting.extend(parcels);
+        for parcel in parcels {
+            if parcel.body.as_ref().is_ok_and(|body| body.len() > PIECE_BYTES) {
+                self.large.push_back(parcel);
+            } else {
+                self.small.push_back(parcel);
+            }
+        }
     }
 
-    /// Moves the next pieces, one of each parcel in turn, into one write.
+    /// Moves small parcels into one write, and behind them one piece of a large one.
     pub(super) fn fill(&mut self, out: &mut BytesMut) {
         while out.len() < WRITE_BYTES
-            && let Some(mut parcel) = self.waiting.pop_front()
+            && let Some(parcel) = self.small.pop_front()
         {
-            let body = match &mut parcel.body {
-                Ok(body) => body,
-                Err(reason) => {
-                    let (id, reason) = (parcel.id, std::mem::take(reason));
-                    Frame::NoAnswer { id, reason }.encode_to(out);
-                    continue;
-                }
-            };
-            let piece = Piece {
-                id: parcel.id,
-                last: body.len() <= PIECE_BYTES,
-                body: body.split_to(body.len().min(PIECE_BYTES)),
-            };
-            let last = piece.last;
-            match self.says {
-                Says::Calls => Frame::Call(piece).encode_to(out),
-                Says::Answers => Frame::Answer(piece).encode_to(out),
+            self.put_piece(parcel, out);
+        }
+        if let Some(parcel) = self.large.pop_front() {
+            self.put_piece(parcel, out);
+        }
+    }
+
+    fn put_piece(&mut self, mut parcel: RpcMessage<T>, out: &mut BytesMut) {
+        let body = match &mut parcel.body {
+            Ok(body) => body,
+            Err(reason) => {
+                let (id, reason) = (parcel.id, std::mem::take(reason));
+                return Frame::NoAnswer { id, reason }.encode_to(out);
             }
-            if !last {
-                self.waiting.push_back(parcel);
-            }
+        };
+        let piece = Piece {
+            id: parcel.id,
+            last: body.len() <= PIECE_BYTES,
+            body: body.split_to(body.len().min(PIECE_BYTES)),
+        };
+        let last = piece.last;
+        match self.says {
+            Says::Calls => Frame::Call(piece).encode_to(out),
+            Says::Answers => Frame::Answer(piece).encode_to(out),
+        }
+        if !last {
+            self.large.push_back(parcel);
         }
     }
 }
@@ -106,6 +122,10 @@ pub(super) async fn write<T>(
         socket.write_all(&out).await?;
         socket.flush().await?;
         sent.inc_by(out.len() as u64);
+        if !outbox.is_empty() {
+            // A socket that takes all never makes this task wait, and the small answers are made on its thread.
+            tokio::task::yield_now().await;
+        }
         if out.capacity() > 2 * WRITE_BYTES {
             out = BytesMut::new();
         } else {
@@ -137,11 +157,16 @@ impl Gathering {
         }
     }
 
+    /// Drops what has come of a body.
+    pub(super) fn abandon(&mut self, id: u64) {
+        self.bytes -= self.parts.remove(&id).map_or(0, |part| part.len());
+    }
+
     /// Takes a piece; the whole body if it was its last.
     ///
     /// # Errors
     /// If the other side sends more than it may before it ends anything.
-    pub(super) fn add(&mut self, piece: Piece) -> Result<Option<Bytes>, WireError> {
+    pub(super) fn add(&mut self, piece: Piece, expected_bytes: usize) -> Result<Option<Bytes>, WireError> {
         let first = !self.parts.contains_key(&piece.id);
         if piece.last && first {
             return Ok(Some(piece.body));
@@ -152,7 +177,10 @@ impl Gathering {
         if beyond || (piece.body.is_empty() && !piece.last) {
             return Err(WireError::Unexpected("more pieces of calls than may be under way"));
         }
-        let part = self.parts.entry(piece.id).or_default();
+        let part = self
+            .parts
+            .entry(piece.id)
+            .or_insert_with(|| BytesMut::with_capacity(expected_bytes));
         part.extend_from_slice(&piece.body);
         if !piece.last {
             return Ok(None);

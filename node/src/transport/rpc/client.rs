@@ -21,7 +21,10 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 
-type Reply = oneshot::Sender<Result<Bytes, RpcError>>;
+struct Reply {
+    to: oneshot::Sender<Result<Bytes, RpcError>>,
+    expected_bytes: usize,
+}
 
 /// A call on its way to the connection.
 struct Sending {
@@ -112,15 +115,15 @@ impl Link {
     }
 
     /// One call, for as long as its caller waits.
-    pub(super) async fn call(&self, kind: CallKind, body: Bytes) -> Result<Bytes, RpcError> {
+    pub(super) async fn call(&self, kind: CallKind, body: Bytes, expected_bytes: usize) -> Result<Bytes, RpcError> {
         let busy = || RpcError::Busy(self.peer);
         let place = CallPermit::take(&self.load, kind, body.len()).ok_or_else(busy)?;
-        let (reply, answer) = oneshot::channel();
+        let (to, answer) = oneshot::channel();
         let parcel = RpcMessage {
             id: 0,
             body: Ok(body),
             with: Sending {
-                reply: Some(reply),
+                reply: Some(Reply { to, expected_bytes }),
                 _place: Arc::clone(&place),
             },
         };
@@ -163,7 +166,7 @@ impl Awaited {
     fn add(&mut self, reply: Reply) -> u64 {
         // Those of callers that gave up are answered some time; until then they must not pile up.
         if self.replies.len() >= 2 * (CALLS_MAX + WAITS_MAX) {
-            self.replies.retain(|_, reply| !reply.is_closed());
+            self.replies.retain(|_, reply| !reply.to.is_closed());
         }
         let id = self.next_id();
         self.replies.insert(id, reply);
@@ -255,7 +258,7 @@ impl Connection {
         let sent = self.metrics.peer_sent.get_or_create_owned(&label);
         let before = |parcel: &mut RpcMessage<Sending>| {
             parcel.id = match parcel.with.reply.take() {
-                Some(reply) if reply.is_closed() => return false,
+                Some(reply) if reply.to.is_closed() => return false,
                 Some(reply) => lock(&awaited).add(reply),
                 None => lock(&awaited).next_id() | NOTIFICATION_BIT,
             };
@@ -298,7 +301,17 @@ impl Connection {
             let (id, answer) = match frame {
                 Frame::Answer(piece) => {
                     let id = piece.id;
-                    let Some(body) = gathering.add(piece)? else {
+                    let reply = |reply: &Reply| (!reply.to.is_closed()).then_some(reply.expected_bytes);
+                    let expected_bytes = lock(awaited).replies.get(&id).and_then(reply);
+                    let Some(expected_bytes) = expected_bytes else {
+                        // Its caller has given up, and with that the memory for it.
+                        lock(awaited).replies.remove(&id);
+                        gathering.abandon(id);
+                        continue;
+                    };
+                    let Some(body) = gathering.add(piece, expected_bytes)? else {
+                        // The tasks that were answered go first.
+                        tokio::task::yield_now().await;
                         continue;
                     };
                     (id, Ok(body))
@@ -322,7 +335,7 @@ impl Connection {
             };
             // The caller of an unknown one gave up long ago.
             if let Some(reply) = lock(awaited).replies.remove(&id) {
-                let _ = reply.send(answer);
+                let _ = reply.to.send(answer);
             }
         }
     }
@@ -332,7 +345,7 @@ fn fail(peer: MemberId, parcels: Vec<RpcMessage<Sending>>, reason: &str) {
     for reply in parcels.into_iter().filter_map(|parcel| parcel.with.reply) {
         let reason = reason.to_owned();
         // The caller may have given up.
-        let _ = reply.send(Err(RpcError::Unreachable { peer, reason }));
+        let _ = reply.to.send(Err(RpcError::Unreachable { peer, reason }));
     }
 }
 

@@ -166,15 +166,27 @@ impl RpcClient {
         self.answerer.get().and_then(Weak::upgrade)
     }
 
-    /// Asks another node, or this one.
-    ///
-    /// # Errors
-    /// See [`RpcError`]; [`RpcError::may_have_happened`] tells the two kinds apart.
+    /// As `call_expecting`, for a small answer.
     pub(crate) async fn call(
         &self,
         to: MemberId,
         kind: CallKind,
         body: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, RpcError> {
+        self.call_expecting(to, kind, body, 0, timeout).await
+    }
+
+    /// Asks another node, or this one. An answer in pieces is gathered in a buffer of `expected_bytes`, which need not grow then.
+    ///
+    /// # Errors
+    /// See [`RpcError`]; [`RpcError::may_have_happened`] tells the two kinds apart.
+    pub(crate) async fn call_expecting(
+        &self,
+        to: MemberId,
+        kind: CallKind,
+        body: Bytes,
+        expected_bytes: usize,
         timeout: Duration,
     ) -> Result<Bytes, RpcError> {
         let timeout = timeout.min(CALL_TIMEOUT_MAX);
@@ -190,7 +202,7 @@ impl RpcClient {
             if !body.is_empty() {
                 self.peers.need(to);
             }
-            self.link(to)?.call(kind, body).await
+            self.link(to)?.call(kind, body, expected_bytes).await
         };
         let started = self.clock.instant();
         let result = tokio::time::timeout(timeout, answer)

@@ -17,8 +17,8 @@ use tokio::io::{AsyncRead, BufReader};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
-/// Bytes of the answers in several pieces that are sent at the same time, unless it is a single one. The peer gathers them before
-/// its memory budget can count them.
+/// Bytes of the answers in several pieces that are sent at the same time, unless it is a single one. Those for watches have
+/// no grant, so the peer counts them only when they are whole.
 const GATHERED_BYTES_MAX: usize = 16 << 20;
 
 /// How long a removed member may still use its connection, to finish its transactions over several shards and free their locks.
@@ -79,7 +79,7 @@ async fn take(
             return Err(WireError::Unexpected("a connection for calls carries calls"));
         };
         let id = piece.id;
-        let Some(body) = gathering.add(piece)? else {
+        let Some(body) = gathering.add(piece, 0)? else {
             continue;
         };
         let place = acquire(&places, 1).await;

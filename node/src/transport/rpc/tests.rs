@@ -476,7 +476,10 @@ async fn a_peer_that_says_nothing_any_more_counts_as_gone() {
     });
     let connection = a.transport.rpc.connection(B, Duration::from_millis(100));
     let link = Link::open(connection, a.runtime.as_ref().unwrap().handle());
-    assert_eq!(link.call(CallKind::Prompt, "x".into()).await, Err(RpcError::Broken(B)));
+    assert_eq!(
+        link.call(CallKind::Prompt, "x".into(), 0).await,
+        Err(RpcError::Broken(B))
+    );
     peer.abort();
 }
 
@@ -587,7 +590,7 @@ fn a_small_body_does_not_wait_for_the_rest_of_a_long_one() {
         };
         ids.push((piece.id, piece.last));
     }
-    assert_eq!(ids[..3], [(1, false), (2, true), (1, false)]);
+    assert_eq!(ids, [(2, true), (1, false)]);
     assert!(!outbox.is_empty());
 }
 
@@ -602,19 +605,19 @@ fn piece(id: u64, last: bool, body: &'static str) -> Piece {
 #[test]
 fn pieces_are_put_together_by_call_and_no_more_than_allowed_is_kept() {
     let mut gathering = Gathering::new(6);
-    assert_eq!(gathering.add(piece(1, false, "abc")).unwrap(), None);
+    assert_eq!(gathering.add(piece(1, false, "abc"), 0).unwrap(), None);
     assert_eq!(
-        gathering.add(piece(2, true, "much longer, but whole")).unwrap(),
+        gathering.add(piece(2, true, "much longer, but whole"), 0).unwrap(),
         Some("much longer, but whole".into())
     );
-    assert_eq!(gathering.add(piece(3, false, "uv")).unwrap(), None);
-    assert_eq!(gathering.add(piece(1, true, "d")).unwrap(), Some("abcd".into()));
+    assert_eq!(gathering.add(piece(3, false, "uv"), 0).unwrap(), None);
+    assert_eq!(gathering.add(piece(1, true, "d"), 0).unwrap(), Some("abcd".into()));
     // What is whole counts no more.
-    assert_eq!(gathering.add(piece(3, false, "wx")).unwrap(), None);
-    assert_eq!(gathering.add(piece(4, false, "yz")).unwrap(), None);
-    assert!(gathering.add(piece(5, false, "!")).is_err());
+    assert_eq!(gathering.add(piece(3, false, "wx"), 0).unwrap(), None);
+    assert_eq!(gathering.add(piece(4, false, "yz"), 0).unwrap(), None);
+    assert!(gathering.add(piece(5, false, "!"), 0).is_err());
     // Nor can nothing be sent for ever.
-    assert!(Gathering::new(6).add(piece(1, false, "")).is_err());
+    assert!(Gathering::new(6).add(piece(1, false, ""), 0).is_err());
 }
 
 #[test]
@@ -622,9 +625,9 @@ fn a_peer_begins_no_more_calls_than_may_be_under_way() {
     let mut gathering = Gathering::new(2 * CALLS_MAX);
     let last = CALLS_MAX as u64;
     for id in 0..last {
-        assert_eq!(gathering.add(piece(id, false, "x")).unwrap(), None);
+        assert_eq!(gathering.add(piece(id, false, "x"), 0).unwrap(), None);
     }
-    assert_eq!(gathering.add(piece(0, true, "y")).unwrap(), Some("xy".into()));
-    assert_eq!(gathering.add(piece(last, false, "x")).unwrap(), None);
-    assert!(gathering.add(piece(last + 1, false, "x")).is_err());
+    assert_eq!(gathering.add(piece(0, true, "y"), 0).unwrap(), Some("xy".into()));
+    assert_eq!(gathering.add(piece(last, false, "x"), 0).unwrap(), None);
+    assert!(gathering.add(piece(last + 1, false, "x"), 0).is_err());
 }

@@ -201,6 +201,14 @@ impl<S: StateStore> Mvcc<S> {
         state.record.swept < self.holds.limit(state.record.kept_from())
     }
 
+    /// Whether the engine still has compacted history, or rows of a state that a snapshot has replaced.
+    #[must_use]
+    pub fn has_unreachable_rows(&self) -> bool {
+        let has_slots = !self.writer().stale_slots.is_empty();
+        let state = self.read();
+        has_slots || state.record.swept < state.record.kept_from()
+    }
+
     /// Deletes a bounded number of rows that compaction, an installed snapshot or the group's removal made unreachable.
     /// Then it counts what is retained, and saves the key index, if these are due. The writing thread calls it between
     /// batches, until it returns `Done`.

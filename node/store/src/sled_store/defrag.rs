@@ -140,6 +140,17 @@ impl SledStore {
         }
     }
 
+    /// Whether a read still keeps the files of a database that a defragmentation has replaced.
+    ///
+    /// # Errors
+    /// If the directory cannot be read.
+    pub fn has_replaced_files(&self) -> Result<bool, StoreError> {
+        let items = fs::read_dir(&self.0.dir)
+            .map_err(io_error("list", &self.0.dir))?
+            .flatten();
+        Ok(items.filter_map(|item| number(item.file_name().to_str()?)).count() > 1)
+    }
+
     fn copy(
         &self,
         old: &Database,

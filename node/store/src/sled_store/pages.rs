@@ -95,6 +95,8 @@ pub(super) struct Pages {
     by_length: BTreeSet<(usize, usize)>,
     /// Regions with free pages that may still take space on the volume.
     unreleased: BTreeSet<usize>,
+    /// See [`Pages::watch`]: the first page, and for each whether it was written since.
+    watched: (usize, Vec<bool>),
 }
 
 impl Pages {
@@ -160,6 +162,50 @@ impl Pages {
     /// The same of the whole file.
     pub(super) fn all_kept_bytes(&self) -> u64 {
         bytes_in_use(&self.counts)
+    }
+
+    /// The end of the last page.
+    pub(super) fn end(&self) -> u64 {
+        self.counts.len() as u64 * PAGE_BYTES
+    }
+
+    /// Notes from now on which pages are written, in the first segments of `within` that have about so many values. Returns their bytes.
+    pub(super) fn watch(&mut self, within: Range<u64>, values_max: usize) -> Range<u64> {
+        let (first, mut values) = (page_count(within.start), 0);
+        let regions = self.counts[first..page_count(within.end)].chunks(REGION_PAGES);
+        let taken = regions.take_while(|counts| {
+            let before = values;
+            values += counts.iter().copied().map(usize::from).sum::<usize>();
+            before < values_max
+        });
+        let pages: usize = taken.map(<[u8]>::len).sum();
+        self.watched = (first, vec![false; pages]);
+        within.start..within.start + pages as u64 * PAGE_BYTES
+    }
+
+    /// The bytes of these watched pages that were not written since, and are in none of the `values`, which are ordered. `None` if a page
+    /// has more values than these.
+    pub(super) fn gaps(&self, pages: Range<u64>, values: &[Extent]) -> Option<Vec<Range<u64>>> {
+        let mut gaps: Vec<Range<u64>> = Vec::new();
+        let mut add = |gap: Range<u64>| match gaps.last_mut() {
+            _ if gap.is_empty() => {}
+            Some(last) if last.end == gap.start => last.end = gap.end,
+            Some(_) | None => gaps.push(gap),
+        };
+        let (first, written) = &self.watched;
+        for page in (page_count(pages.start)..page_count(pages.end)).filter(|page| !written[page - first]) {
+            let (mut from, end) = (page as u64 * PAGE_BYTES, (page as u64 + 1) * PAGE_BYTES);
+            let inside = values.iter().filter(|value| value.pages().contains(&page));
+            if inside.clone().count() < self.counts[page].into() {
+                return None;
+            }
+            for value in inside {
+                add(from..value.offset);
+                from = from.max(value.end());
+            }
+            add(from..end);
+        }
+        Some(gaps)
     }
 
     /// Lays values behind each other, run by run.
@@ -230,6 +276,10 @@ impl Pages {
         let (mut changed, mut unused) = (BTreeSet::new(), Vec::new());
         for page in added.iter().flat_map(|extent| extent.pages()) {
             self.counts[page] += 1;
+            let (first, written) = &mut self.watched;
+            if let Some(is_written) = page.checked_sub(*first).and_then(|at| written.get_mut(at)) {
+                *is_written = true;
+            }
             changed.insert(page / REGION_PAGES);
         }
         for page in removed.iter().flat_map(|extent| extent.pages()) {
@@ -310,6 +360,25 @@ mod tests {
         assert_eq!(offsets(&add(&mut pages, &[3_000])), [8_192]);
         pages.free(&[1]);
         assert_eq!(offsets(&add(&mut pages, &[3_000, 3_000])), [4_096, 12_288]);
+    }
+
+    #[test]
+    fn gaps_leave_out_values_and_pages_that_were_written_meanwhile_and_need_all_values() {
+        let mut pages = Pages::default();
+        let values = add(&mut pages, &[3_000, 3_000, 3_000, 4_000]);
+        let unused = pages.count(&[], &[values[0], values[2], values[3]]).unwrap().unused;
+        pages.free(&unused);
+        let all = pages.watch(0..pages.end(), 1);
+        assert_eq!(
+            pages.gaps(all.clone(), &values[1..2]).unwrap(),
+            [0..3_000, 6_000..16_384]
+        );
+        assert_eq!(offsets(&add(&mut pages, &[300])), [8_192]);
+        assert_eq!(
+            pages.gaps(all.clone(), &values[1..2]).unwrap(),
+            [0..3_000, 6_000..8_192, 12_288..16_384]
+        );
+        assert_eq!(pages.gaps(all, &[]), None);
     }
 
     #[test]

@@ -99,6 +99,21 @@ impl ValueLog {
             .map_err(io_error("free a part of", &self.path))
     }
 
+    /// Makes these bytes zeros. Whole pages among them become holes.
+    pub(super) fn erase(&self, bytes: &Range<u64>) -> Result<(), StoreError> {
+        let zeros = [0; PAGE_BYTES as usize];
+        match usize::try_from(bytes.end - bytes.start)
+            .ok()
+            .filter(|len| *len < zeros.len())
+        {
+            Some(len) => self
+                .file
+                .write_all_at(&zeros[..len], bytes.start)
+                .map_err(io_error("write", &self.path)),
+            None => self.punch_hole(bytes),
+        }
+    }
+
     pub(super) fn read(&self, Pointer { extent, checksum }: Pointer, wait: Wait) -> Result<Bytes, StoreError> {
         if extent.len > TRUSTED_BYTES_MAX && extent.end() > self.len()? {
             return Err(self.damaged(format!("the value at byte {} is cut off", extent.offset)));

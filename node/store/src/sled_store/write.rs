@@ -46,6 +46,8 @@ pub(super) struct Writer {
     pub(super) pages: Pages,
     /// Oldest first. Short, because sled has few batches queued (rule 11), and a read ends after one page of rows.
     retired: VecDeque<Retired>,
+    /// How many have left that queue.
+    freed: u64,
     pub(super) backlog: Backlog,
     /// Weight applied since the last flush.
     unflushed: usize,
@@ -60,6 +62,7 @@ impl Writer {
             census: RowCensus::default(),
             pages,
             retired: VecDeque::new(),
+            freed: 0,
             backlog: Backlog::default(),
             unflushed: 0,
             in_doubt: false,
@@ -87,6 +90,7 @@ impl Writer {
         {
             self.pages.free(&oldest.pages);
             self.retired.pop_front();
+            self.freed += 1;
         }
     }
 }
@@ -202,6 +206,25 @@ impl Database {
     fn apply_rows(&self, writer: &mut Writer, batch: sled::Batch, weight: usize) -> Result<sled::Lsn, StoreError> {
         writer.unflushed += weight;
         self.call("apply a batch", |db| writer.backlog.apply(db, batch, weight))
+    }
+
+    /// Makes all removals so far durable. The result says whether the reads that may still need their values have ended.
+    pub(super) fn settle_removals(&self) -> Result<impl Fn() -> bool, StoreError> {
+        let mut writer = self.lock_writer();
+        let readers = std::mem::take(&mut *self.readers.lock().unwrap_or_else(PoisonError::into_inner));
+        writer.retired.push_back(Retired {
+            pages: Vec::new(),
+            end: 0,
+            readers,
+        });
+        let awaited = writer.freed + writer.retired.len() as u64;
+        drop(writer);
+        self.checkpoint()?;
+        Ok(move || {
+            let mut writer = self.lock_writer();
+            writer.free_retired(backlog::durable(&self.db));
+            writer.freed >= awaited
+        })
     }
 
     /// Gives the free pages of one region back to the file system. `false` if none were left.

@@ -91,7 +91,10 @@ impl Wal {
         }
         while let Some((number, bytes)) = self.segments.front().copied().filter(|(number, _)| *number < keep_from) {
             let path = self.dir.join(segment_name(number));
-            if self.spares.len() < self.spares_max() && bytes == self.options.segment_bytes {
+            if self.spares.len() < self.spares_max()
+                && bytes == self.options.segment_bytes
+                && number > self.erased_through
+            {
                 let spare = self.next_spare_path("spare");
                 self.disk.rename(&path, &spare).map_err(io_error("set aside", &path))?;
                 self.spares.push(spare);
@@ -109,7 +112,11 @@ impl Wal {
     /// the copies durable, and after it the segment can be freed.
     pub(super) fn rewrite_laggards(&mut self) -> Result<(), WalError> {
         // Appends alone add no garbage, and deciding takes a look at all groups.
-        let segments_max = if self.is_cramped { 1 } else { LAGGARD_SEGMENTS };
+        let segments_max = if self.is_cramped || self.is_erasing() {
+            1
+        } else {
+            LAGGARD_SEGMENTS
+        };
         if !std::mem::take(&mut self.may_rewrite) || self.segments.len() <= segments_max {
             return Ok(());
         }
@@ -117,10 +124,11 @@ impl Wal {
         let Some((segment, group)) = self.oldest_live() else {
             return Ok(());
         };
-        let mostly_garbage = self.live_bytes().saturating_mul(LIVE_SHARE) <= in_use;
+        let is_due = segment <= self.erased_through
+            || (self.is_cramped || self.segments.len() > LAGGARD_SEGMENTS)
+                && self.live_bytes().saturating_mul(LIVE_SHARE) <= in_use;
         // Entries that are kept for other members in older segments would keep this one too.
-        if segment == self.active_segment() || !mostly_garbage || self.oldest_kept().is_some_and(|kept| kept <= segment)
-        {
+        if segment == self.active_segment() || !is_due || self.oldest_kept().is_some_and(|kept| kept <= segment) {
             return Ok(());
         }
         let log = self.groups.get(&group).expect("invariant: its run was just seen");

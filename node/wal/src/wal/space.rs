@@ -9,7 +9,7 @@ use crate::segment::{Filling, io_error};
 use std::path::PathBuf;
 
 /// Bytes of the next segment that one call of `prepare` fills at least: about a millisecond, so that no batch waits long for it.
-const PREPARE_BYTES: u64 = 1 << 20;
+pub(super) const PREPARE_BYTES: u64 = 1 << 20;
 const PREPARE_BYTES_MAX: u64 = 8 << 20;
 /// Bytes at the end of a segment that only compactions may use; enough for more than a hundred. On a full volume, a
 /// compaction may free the segment that the next write needs. If it needed a new segment itself, the log would be
@@ -143,7 +143,7 @@ impl Wal {
     }
 
     /// Fills up to `bytes` of the next segment, and makes it a spare when it is complete.
-    fn fill(&mut self, bytes: u64) -> Result<(), WalError> {
+    pub(super) fn fill(&mut self, bytes: u64) -> Result<(), WalError> {
         if !(self.may_grow)(self.next_bytes()) {
             if let Some(filling) = self.filling.take() {
                 self.give_back(filling)?;

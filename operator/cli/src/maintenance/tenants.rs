@@ -2,18 +2,21 @@
 
 use althing_admin::client::AdminError;
 use althing_admin::migration::{DepartureAction, DeparturePhase};
-use althing_admin::tenants::{TenantList, TenantPhase, state_id};
-use althing_crds::names::DEFAULT_KEYSPACE;
+use althing_admin::tenants::{PurgedTenant, TenantList, TenantPhase, state_id};
+use althing_crds::names::{self, DEFAULT_KEYSPACE};
 use althing_crds::{RaftCluster, ShardLayout};
 use althing_plan::cluster::view::leader;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
+use kube::api::ListParams;
 use serde_json::json;
 
 use super::args::{Purge, Tenants};
 use super::members::{Member, Members, Purpose, Where};
 use crate::args::Output;
 use crate::error::Error;
+use crate::kubernetes::Kubernetes;
 use crate::show::{paint, print, print_lines};
 use crate::view::objects::rendered;
 use crate::view::paint::plain;
@@ -68,13 +71,72 @@ pub(super) async fn list(args: &Tenants, place: Where<'_>, cluster: &RaftCluster
                 plain(purge_at.map(|at| at.to_string()).unwrap_or_default()),
             ]
         });
+    let purged = listed.purged.iter().map(|tenant| {
+        let (name, phase) = erasure(tenant);
+        Vec::from([name, &tenant.uid, &phase, "", "", ""].map(plain))
+    });
+    let retained = match place {
+        Where::Kubernetes(kubernetes) if !listed.purged.is_empty() => retained_claims(kubernetes, cluster).await,
+        Where::Kubernetes(_) | Where::ThisMachine => Ok(Vec::new()),
+    };
+    let retained = retained.inspect_err(|error| eprintln!("{error}")).unwrap_or_default();
     print(&match args.output {
-        Output::Json | Output::Yaml => rendered(args.output, &json!(listed)).map_err(Error::Maintenance)?,
-        Output::Table | Output::Wide => paint().table(
-            &["KEYSPACE", "UID", "PHASE", "STATE", "PORT", "PURGE-AT"],
-            rows.chain(left).collect(),
-        ),
+        Output::Json | Output::Yaml => {
+            let mut all = json!(listed);
+            if !retained.is_empty() {
+                all["retainedClaims"] = json!(retained);
+            }
+            rendered(args.output, &all).map_err(Error::Maintenance)?
+        }
+        Output::Table | Output::Wide => {
+            let columns = ["KEYSPACE", "UID", "PHASE", "STATE", "PORT", "PURGE-AT"];
+            let mut text = paint().table(&columns, rows.chain(left).chain(purged).collect());
+            if !retained.is_empty() {
+                let claims = retained.join(" ");
+                text += &format!(
+                    "\nNot erased, because no member uses them; delete them to erase them: the claims {claims}\n"
+                );
+            }
+            text
+        }
     })
+}
+
+/// The name and the phase of a purged tenant. An erased one has no name, which another may have by now.
+fn erasure(tenant: &PurgedTenant) -> (&str, String) {
+    if let Some(at) = tenant
+        .erased_at
+        .and_then(|at| Timestamp::from_second(at.cast_signed()).ok())
+    {
+        return ("", format!("Erased at {at}"));
+    }
+    let names = tenant.waits_for.join(", ");
+    let phase = match tenant.unerased.saturating_sub(tenant.waits_for.len()) {
+        0 => format!("Erasing at {names}"),
+        more => format!("Erasing at {names} and {more} more"),
+    };
+    (&tenant.name, phase)
+}
+
+/// The cluster's volume claims that belong to none of its members.
+async fn retained_claims(kubernetes: &Kubernetes, cluster: &RaftCluster) -> Result<Vec<String>, Error> {
+    let (claims, selector) = (
+        kubernetes.api::<PersistentVolumeClaim>(),
+        names::selector_string(&cluster.name_any()),
+    );
+    let listed = claims.list_metadata(&ListParams::default().labels(&selector)).await;
+    let listed = listed.map_err(|error| kubernetes.failed("cannot look for retained claims", error))?;
+    let members = cluster.status.iter().flat_map(|status| &status.members);
+    let used = Vec::from_iter(
+        members
+            .filter(|member| member.member_id.is_some())
+            .map(|member| names::volume_of(&member.name)),
+    );
+    Ok(listed
+        .iter()
+        .map(ResourceExt::name_any)
+        .filter(|claim| !used.contains(claim))
+        .collect())
 }
 
 pub(super) async fn purge(
@@ -128,6 +190,6 @@ pub(super) async fn purge(
         )));
     }
     print_lines(&[format!(
-        "tenant {uid} (keyspace {name}) is being purged; its backups stay"
+        "tenant {uid} (keyspace {name}) is being purged; its backups stay\n`althing tenants {cluster}` shows when all members have erased it"
     )])
 }

@@ -43,6 +43,9 @@ pub enum MemoryUse {
     Range,
     /// Any other response, and encoded bytes that are not sent yet.
     Response,
+    /// A response that another member is yet to send. All of them get half of the capacity, or two members that ask each other
+    /// would have none left to answer.
+    Grant,
     /// Events that are read from history.
     Watch,
     /// Copies of a response that has its memory. They have a line of their own, or responses would wait for each other.
@@ -60,7 +63,7 @@ impl MemoryAccount {
     pub const BACKGROUND: Self = Self(super::Share::CLUSTER.keyspace, MemoryUse::Background);
 
     fn line(self, bytes: u64) -> LineId {
-        let account = if self.1 == MemoryUse::Range {
+        let account = if matches!(self.1, MemoryUse::Range | MemoryUse::Grant) {
             Self(self.0, MemoryUse::Response)
         } else {
             self
@@ -89,9 +92,51 @@ pub struct MemoryUsage {
     pub refusals: u64,
 }
 
+/// What a member may send in response to another, which has reserved so many bytes for it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MemoryGrant(pub u64);
+
+impl MemoryGrant {
+    /// Whether it is enough for so many bytes. An eighth more passes, because keys may be written while a read waits.
+    #[must_use]
+    pub fn covers(self, bytes: u64) -> bool {
+        bytes <= self.0.saturating_add(self.0 / 8)
+    }
+
+    /// Refuses a larger response.
+    ///
+    /// # Errors
+    /// `BeyondGrant`.
+    pub fn check(self, bytes: u64) -> Result<(), KeyspaceError> {
+        self.covers(bytes)
+            .then_some(())
+            .ok_or(KeyspaceError::BeyondGrant { bytes })
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum BookingKind {
+    Reserved,
+    /// The bytes existed already, and could not wait.
+    Charged,
+    /// See [`MemoryUse::Grant`].
+    Granted,
+}
+
+impl From<MemoryUse> for BookingKind {
+    fn from(purpose: MemoryUse) -> Self {
+        if purpose == MemoryUse::Grant {
+            Self::Granted
+        } else {
+            Self::Reserved
+        }
+    }
+}
+
 #[derive(Debug)]
 struct MemoryWaiter {
     bytes: u64,
+    kind: BookingKind,
     grant: oneshot::Sender<Reservation>,
 }
 
@@ -101,6 +146,8 @@ struct Ledger {
     used: u64,
     /// Of `used`: what was charged without a reservation.
     charged: u64,
+    /// Of `used`: the large responses that other members are yet to send.
+    granted: u64,
     background: u64,
     refusals: u64,
     held: BTreeMap<LineId, u64>,
@@ -122,12 +169,14 @@ impl Ledger {
         match purpose {
             MemoryUse::Range | MemoryUse::Background => self.capacity(),
             MemoryUse::Copy => self.capacity() / 4 * 3,
-            MemoryUse::Response | MemoryUse::Watch => self.capacity() / 2,
+            MemoryUse::Response | MemoryUse::Grant | MemoryUse::Watch => self.capacity() / 2,
         }
     }
 
-    fn fits(&self, line: LineId, bytes: u64) -> bool {
-        self.fits_capacity(line, bytes) || self.fits_beside_flood(line.account.0, bytes)
+    fn fits(&self, line: LineId, bytes: u64, kind: BookingKind) -> bool {
+        let is_outgranted = kind == BookingKind::Granted && line.is_large && self.granted + bytes > self.capacity() / 2;
+        (!is_outgranted || self.granted == 0)
+            && (self.fits_capacity(line, bytes) || self.fits_beside_flood(line.account.0, bytes))
     }
 
     /// One keyspace can fill the budget with bytes that could not wait. All others together keep the headroom then.
@@ -156,13 +205,15 @@ impl Ledger {
         self.used + bytes <= capacity && (held == 0 || held + bytes <= share)
     }
 
-    fn book(&mut self, line: LineId, is_charge: bool, change: impl Fn(&mut u64)) {
+    fn book(&mut self, line: LineId, kind: BookingKind, change: impl Fn(&mut u64)) {
         if line.account.1 == MemoryUse::Background {
             return change(&mut self.background);
         }
         change(&mut self.used);
-        if is_charge {
-            change(&mut self.charged);
+        match kind {
+            BookingKind::Charged => change(&mut self.charged),
+            BookingKind::Granted if line.is_large => change(&mut self.granted),
+            BookingKind::Granted | BookingKind::Reserved => {}
         }
         let held = self.held.entry(line).or_default();
         change(held);
@@ -197,7 +248,7 @@ impl Ledger {
     fn next(&mut self) -> Option<(LineId, MemoryWaiter)> {
         let firsts = self.waiting.iter().filter_map(|(line, waiters)| {
             let (arrival, first) = waiters.first_key_value()?;
-            self.fits(*line, first.bytes).then_some((*arrival, *line))
+            self.fits(*line, first.bytes, first.kind).then_some((*arrival, *line))
         });
         let (arrival, line) = firsts.min()?;
         Some((line, self.leave(line, arrival)?))
@@ -240,7 +291,7 @@ impl MemoryBudget {
         let mut ledger = self.ledger();
         let (result, mut granted) = (change(&mut ledger), Vec::new());
         while let Some((line, waiter)) = ledger.next() {
-            granted.push((waiter.grant, self.take(&mut ledger, line, waiter.bytes, false)));
+            granted.push((waiter.grant, self.take(&mut ledger, line, waiter.bytes, waiter.kind)));
         }
         let capacity = ledger.capacity();
         self.is_crowded.store(ledger.used > capacity / 4, Ordering::Relaxed);
@@ -254,14 +305,14 @@ impl MemoryBudget {
         result
     }
 
-    fn take(self: &Arc<Self>, ledger: &mut Ledger, line: LineId, bytes: u64, is_charge: bool) -> Reservation {
-        ledger.book(line, is_charge, |sum| *sum += bytes);
+    fn take(self: &Arc<Self>, ledger: &mut Ledger, line: LineId, bytes: u64, kind: BookingKind) -> Reservation {
+        ledger.book(line, kind, |sum| *sum += bytes);
         let budget = Arc::clone(self);
         Reservation(Some(Box::new(Booking {
             budget,
             line,
             bytes,
-            is_charge,
+            kind,
         })))
     }
 
@@ -275,7 +326,7 @@ impl MemoryBudget {
         if bytes <= UNCOUNTED_BYTES {
             return Reservation::default();
         }
-        self.change(|ledger| self.take(ledger, account.line(bytes), bytes, true))
+        self.change(|ledger| self.take(ledger, account.line(bytes), bytes, BookingKind::Charged))
     }
 
     /// Reserves bytes, if that needs no wait.
@@ -287,18 +338,21 @@ impl MemoryBudget {
         let line = account.line(bytes);
         self.change(|ledger| {
             let is_next = bytes <= ledger.bytes_max(account.1) && !ledger.waiting.contains_key(&line);
-            (is_next && ledger.fits(line, bytes)).then(|| self.take(ledger, line, bytes, false))
+            let kind = account.1.into();
+            (is_next && ledger.fits(line, bytes, kind)).then(|| self.take(ledger, line, bytes, kind))
         })
     }
 
     /// Reserves bytes that exist already, ahead of those who wait. These keep their line at its share, so it gets an eighth of the capacity more.
-    pub(crate) fn try_reserve_ahead(self: &Arc<Self>, account: MemoryAccount, bytes: u64) -> Option<Reservation> {
+    #[must_use]
+    pub fn try_reserve_ahead(self: &Arc<Self>, account: MemoryAccount, bytes: u64) -> Option<Reservation> {
         let line = account.line(bytes);
         self.change(|ledger| {
             let (capacity, held) = (ledger.capacity(), ledger.held.get(&line).copied().unwrap_or_default());
-            let has_room =
-                ledger.fits(line, bytes) || (ledger.used + bytes <= capacity && held + bytes <= capacity / 8 * 5);
-            (has_room && bytes <= ledger.bytes_max(account.1)).then(|| self.take(ledger, line, bytes, false))
+            let has_room = ledger.fits(line, bytes, BookingKind::Reserved)
+                || (ledger.used + bytes <= capacity && held + bytes <= capacity / 8 * 5);
+            (has_room && bytes <= ledger.bytes_max(account.1))
+                .then(|| self.take(ledger, line, bytes, BookingKind::Reserved))
         })
     }
 
@@ -326,11 +380,12 @@ impl MemoryBudget {
             }
             ledger.arrivals += 1;
             let waiters = ledger.waiting.entry(line).or_default();
-            waiters.insert(ledger.arrivals, MemoryWaiter { bytes, grant });
+            let kind = account.1.into();
+            waiters.insert(ledger.arrivals, MemoryWaiter { bytes, kind, grant });
             Ok(ledger.arrivals)
         })?;
         let _place = LinePlace(self, line, arrival);
-        let wait = if account.1 == MemoryUse::Range {
+        let wait = if matches!(account.1, MemoryUse::Range | MemoryUse::Grant) {
             RANGE_WAIT
         } else {
             WAIT
@@ -344,16 +399,6 @@ impl MemoryBudget {
     #[must_use]
     pub fn refuse(&self, purpose: MemoryUse, bytes: u64) -> KeyspaceError {
         self.ledger().refuse(purpose, bytes)
-    }
-
-    /// Whether the large responses of an account take an eighth of the capacity or more.
-    #[must_use]
-    pub fn is_heavy(&self, account: MemoryAccount) -> bool {
-        let ledger = self.ledger();
-        ledger
-            .held
-            .get(&account.line(u64::MAX))
-            .is_some_and(|held| *held >= ledger.capacity() / 8)
     }
 
     /// Whether watches should take few events at a time.
@@ -393,13 +438,13 @@ struct Booking {
     budget: Arc<MemoryBudget>,
     line: LineId,
     bytes: u64,
-    is_charge: bool,
+    kind: BookingKind,
 }
 
 impl Drop for Booking {
     fn drop(&mut self) {
         self.budget
-            .change(|ledger| ledger.book(self.line, self.is_charge, |sum| *sum -= self.bytes));
+            .change(|ledger| ledger.book(self.line, self.kind, |sum| *sum -= self.bytes));
     }
 }
 
@@ -420,14 +465,33 @@ impl AsRef<[u8]> for ReservedBytes {
 }
 
 impl Reservation {
-    /// Whether it is enough for so many bytes. An eighth more passes, because keys may be written while a read waits.
+    /// See [`MemoryGrant::covers`].
     #[must_use]
     pub fn covers(&self, bytes: u64) -> bool {
-        bytes
-            <= self
-                .0
-                .as_ref()
-                .map_or(UNCOUNTED_BYTES, |booking| booking.bytes + booking.bytes / 8)
+        self.0.as_ref().map_or(bytes <= UNCOUNTED_BYTES, |booking| {
+            MemoryGrant(booking.bytes).covers(bytes)
+        })
+    }
+
+    /// The granted response has come, and has so many bytes.
+    pub fn settle(self, bytes: u64) -> Self {
+        match self.0.filter(|_| bytes > UNCOUNTED_BYTES) {
+            Some(mut booking) => {
+                let Booking {
+                    budget,
+                    line,
+                    bytes: before,
+                    kind,
+                } = &mut *booking;
+                budget.change(|ledger| {
+                    ledger.book(*line, *kind, |sum| *sum -= *before);
+                    (*line, *before, *kind) = (line.account.line(bytes), bytes, BookingKind::Reserved);
+                    ledger.book(*line, *kind, |sum| *sum += bytes);
+                });
+                Self(Some(booking))
+            }
+            None => Self::default(),
+        }
     }
 
     /// Keeps the reservation until all of these and their clones are dropped.

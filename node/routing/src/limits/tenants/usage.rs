@@ -177,7 +177,8 @@ impl Tenants {
     }
 
     /// The keyspace of a shard.
-    pub(crate) fn keyspace_of(&self, group: GroupId) -> KeyspaceId {
+    #[must_use]
+    pub fn keyspace_of(&self, group: GroupId) -> KeyspaceId {
         self.account(group, super::memory::MemoryUse::Response).0
     }
 

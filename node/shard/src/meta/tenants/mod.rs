@@ -9,6 +9,7 @@
 mod access;
 mod deletion;
 mod departure;
+mod erasure;
 mod host_names;
 mod level;
 mod orders;
@@ -19,6 +20,7 @@ mod staging;
 mod tests;
 
 pub use departure::{DepartureRecord, DepartureState};
+pub use erasure::ErasureRecord;
 pub use host_names::UndeclaredHosts;
 pub use level::{InPlaceProgress, InPlaceRows};
 pub use preparation::PreparationRecord;
@@ -257,8 +259,9 @@ impl<'a> TenantMap<'a> {
             let is_kept = matches!(tenant.state, TenantState::Failed { until, .. } if wall_seconds < until);
             !is_kept && !self.state.keyspaces.contains_key(id)
         });
-        for (id, _) in gone.take(UPKEEP_ROWS_MAX) {
+        for (id, _) in gone.take(UPKEEP_ROWS_MAX / 2) {
             change.put_tenant(id, None);
+            self.order_erasure_of_copy(id, wall_seconds, &mut change);
         }
         if self.rows.platform_token().is_none()
             && let Some(token) = new_token()

@@ -1,6 +1,7 @@
 //! The rows of tenants and orders. Earlier releases pass over their keys.
 
 use super::TenantChange;
+use super::erasure::ErasureRows;
 use super::host_names::{HOST_NAMES, HostNamesRecord};
 use super::level::{LEVEL, LevelRecord};
 use crate::map::{FeatureLevel, KeyspaceId, KeyspaceRecord, KeyspaceState};
@@ -184,6 +185,7 @@ pub struct TenantRows {
     platform: Option<PlatformRecord>,
     level: FeatureLevel,
     refuses_undeclared_hosts: bool,
+    pub(super) erasures: ErasureRows,
     /// Departures and preparations. Only the leader decodes them.
     pub(super) migrations: Arc<BTreeMap<Bytes, Bytes>>,
 }
@@ -233,6 +235,8 @@ impl TenantRows {
             && let Some(value) = value
         {
             self.level = rows::decode::<LevelRecord>(key, value)?.level;
+        } else {
+            self.erasures.set(name, value)?;
         }
         Ok(())
     }

@@ -664,3 +664,53 @@ fn the_rows_of_migrations_in_format_1_are_read() {
         preparation
     );
 }
+
+#[test]
+fn a_purged_tenant_is_erased_once_each_member_has_said_so_and_is_listed_for_a_week() {
+    let (mut meta, [one, two]) = (Meta::new(), [1, 2].map(MemberId));
+    meta.0.members.insert(two, meta.0.members[&one].clone());
+    meta.run(|map| map.delete(UID, 100, 0));
+    let closed = meta.0.keyspaces[&BLUE].frozen;
+    meta.run(|map| Ok(map.advance_deletion(BLUE, closed, 100)));
+    meta.run(|map| Ok(map.upkeep(100, || None)));
+    let listed = |meta: &Meta| {
+        let map = meta.map();
+        Vec::from_iter(
+            map.purged()
+                .map(|record| (map.unerased(record).count(), record.erased_at)),
+        )
+    };
+    assert_eq!((listed(&meta), meta.1.erasure_due_at(one)), (vec![(2, None)], None));
+    meta.run(|map| Ok(map.begin_erasures(&map.due_erasures(100))));
+    let version = meta.1.erasure_due_at(one).unwrap();
+    meta.run(|map| Ok(map.advance_erasures(&[(one, version), (two, version - 1)].into(), 110)));
+    assert_eq!(listed(&meta), [(1, None)]);
+    assert_eq!(
+        [one, two].map(|member| meta.1.erasure_due_at(member)),
+        [None, Some(version)]
+    );
+    // The first one has restarted.
+    meta.run(|map| Ok(map.advance_erasures(&[(one, 0), (two, version)].into(), 120)));
+    assert_eq!(
+        (listed(&meta), meta.1.erasure_due_at(one)),
+        (vec![(0, Some(120))], None)
+    );
+    assert!(meta.map().advance_erasures(&BTreeMap::new(), 7 * 86_400).is_empty());
+    meta.run(|map| Ok(map.advance_erasures(&BTreeMap::new(), 8 * 86_400)));
+    assert_eq!(listed(&meta), []);
+}
+
+#[test]
+fn what_a_rollback_leaves_is_erased_within_the_hour_and_is_in_no_list() {
+    let (mut meta, closed) = Meta::closed();
+    meta.run(|map| map.swap(LOAD, closed));
+    meta.run(|map| Ok(map.upkeep(0, || None)));
+    assert_eq!([0, 1_800].map(|now| meta.map().due_erasures(now)), [vec![], vec![BLUE]]);
+    meta.run(|map| Ok(map.begin_erasures(&[BLUE])));
+    let version = meta.1.erasure_due_at(MemberId(1)).unwrap();
+    meta.run(|map| Ok(map.advance_erasures(&[(MemberId(1), version)].into(), 1_900)));
+    assert_eq!(
+        (meta.map().purged().count(), meta.1.erasure_due_at(MemberId(1))),
+        (0, None)
+    );
+}

@@ -94,7 +94,6 @@ fn a_response_that_exists_passes_those_who_wait_and_leaves_room_for_other_keyspa
     assert!((&mut waiting).now_or_never().is_none());
     let _ahead = budget.try_reserve_ahead(ONE, 12 * MIB).unwrap();
     assert!(budget.try_reserve_ahead(ONE, MIB).is_none());
-    assert!(budget.is_heavy(ONE) && !budget.is_heavy(OTHER));
     assert!(budget.try_reserve(OTHER, 38 * MIB).is_some());
 }
 
@@ -114,4 +113,20 @@ fn a_thousand_keyspaces_share_the_headroom_once_only_one_floods() {
     assert!(reserve(3).is_none());
     drop(earlier);
     assert_eq!(Vec::from_iter((3..1_003).filter_map(reserve)).len(), 1_000);
+}
+
+#[test]
+fn the_grants_of_all_keyspaces_leave_half_for_the_responses_to_other_members() {
+    let budget = budget();
+    let grant = |keyspace| budget.try_reserve(MemoryAccount(KeyspaceId(keyspace), MemoryUse::Grant), 10 * MIB);
+    let mut granted = Vec::from_iter((1..1_000).filter_map(grant));
+    assert_eq!(granted.len(), 5);
+    assert!(
+        budget
+            .try_reserve(MemoryAccount(KeyspaceId(9), MemoryUse::Copy), 50 * MIB)
+            .is_some()
+    );
+    let _arrived = granted.pop().unwrap().settle(9 * MIB);
+    assert_eq!(budget.usage().used, 49 * MIB);
+    assert!(grant(9).is_some());
 }
