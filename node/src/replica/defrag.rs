@@ -17,7 +17,7 @@ use crate::telemetry::process::MAINTENANCE;
 use althing_admin::history::{EventKind, HistoryEvent};
 use althing_api::keyspace::KeyspaceError;
 use althing_store::{CleaningScope, Defragmented, SledOptions, SledStore, SpaceUse, StateStore, StoreError};
-use due::{SLED_FACTOR, StoreFill};
+use due::{OrderSchedule, SLED_FACTOR, StoreFill};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -30,6 +30,8 @@ const CLEANING_INTERVAL: Duration = Duration::from_secs(60);
 /// `REST_MIN`.
 const REST_TIMES: u32 = 5;
 const REST_MIN: Duration = Duration::from_secs(20);
+/// After so long, a pass for order lets other work have its turn.
+const ORDER_TURN: Duration = Duration::from_secs(15);
 /// Steps of a cleaning after which the pages that it has freed go back to a volume that is short of space.
 const RELEASE_STEPS: u32 = 4;
 /// How long a defragmentation waits for the deletion of compacted history, which it would copy otherwise.
@@ -40,7 +42,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_millis(50);
 /// How much of its time the work takes from others.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Pace {
-    /// Half of it: someone waits for the end.
+    /// Half of it: someone waits for the end, or few clients write.
     Brisk,
     /// A fifth, or half while the files are out of proportion.
     Gentle,
@@ -134,6 +136,9 @@ pub(crate) struct Defragmenter {
     turn: Arc<Mutex<()>>,
     /// What the last look has found.
     fill: parking_lot::Mutex<Option<StoreFill>>,
+    order: parking_lot::Mutex<OrderSchedule>,
+    /// The times of `order` count from here.
+    created: Instant,
 }
 
 impl Defragmenter {
@@ -149,6 +154,8 @@ impl Defragmenter {
             cache_bytes: setup.budgets.store_cache,
             turn: Arc::default(),
             fill: parking_lot::Mutex::default(),
+            order: parking_lot::Mutex::default(),
+            created: setup.clock.instant(),
         }
     }
 
@@ -246,7 +253,11 @@ impl Defragmenter {
     /// Returns how many rows it has changed.
     fn clean_values(&self, engine: &SledStore, scope: CleaningScope, pace: Pace) -> Result<u64, StoreError> {
         let (disk_space, mut pause, mut steps) = (&self.volume.disk_space, self.pauses(pace), 0_u32);
+        let end_of_turn = self.clock.instant() + ORDER_TURN;
         engine.clean_values(scope, || {
+            if scope == CleaningScope::Order && (self.clock.instant() >= end_of_turn || !self.is_order_due()) {
+                return false;
+            }
             steps += 1;
             if steps.is_multiple_of(RELEASE_STEPS) && !disk_space.takes_extras(disk_space.free()) {
                 // The next look says why not.
@@ -255,6 +266,22 @@ impl Defragmenter {
             // sled never recovers from a write that finds no room.
             pause() && disk_space.takes_cleaning(disk_space.free())
         })
+    }
+
+    fn age(&self) -> Duration {
+        self.clock.instant().duration_since(self.created)
+    }
+
+    fn is_order_due(&self) -> bool {
+        let fill = *self.fill.lock();
+        fill.is_some_and(|fill| self.order.lock().is_due(fill, self.age()))
+    }
+
+    fn due_pass(&self, fill: StoreFill) -> Option<(CleaningScope, Pace)> {
+        let is_calm = self.order.lock().is_calm(self.age());
+        let order = (CleaningScope::Order, if is_calm { Pace::Brisk } else { Pace::Gentle });
+        let for_space = fill.due_cleaning().map(|scope| (scope, Pace::KeepingUp));
+        for_space.or(self.is_order_due().then_some(order))
     }
 
     /// Cleans the value log for a client. Without holes in files, its free pages serve the next writes.
@@ -326,6 +353,7 @@ impl Defragmenter {
         let is_short = self.volume.short_of_space();
         let fill = StoreFill { space, is_short };
         *self.fill.lock() = Some(fill);
+        self.order.lock().observe(fill, self.age());
         Some(fill)
     }
 
@@ -376,13 +404,13 @@ impl Defragmenter {
                 // `apart` says why if it did not come to its end.
                 let _ = apart(move || this.clean_segments(&engine)).await;
                 cleaned = now();
-            } else if let Some(scope) = fill.due_cleaning().filter(|_| started >= next_pass) {
-                let changed = apart(move || this.clean_values(&engine, scope, Pace::KeepingUp)).await;
+            } else if let Some((scope, pace)) = self.due_pass(fill).filter(|_| started >= next_pass) {
+                let changed = apart(move || this.clean_values(&engine, scope, pace)).await;
                 if let Ok(Err(error)) = &changed {
                     tracing::warn!(%error, "the state store cannot clean its value log");
                 }
                 // Damaged values stay, and a full volume stops a pass.
-                if !matches!(changed, Ok(Ok(1..))) {
+                if !matches!((changed, scope), (Ok(Ok(1..)), _) | (Ok(Ok(_)), CleaningScope::Order)) {
                     next_pass = rest(started);
                 }
             }

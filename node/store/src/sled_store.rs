@@ -47,6 +47,7 @@ mod heads;
 mod ledger;
 mod pacer;
 mod pages;
+mod prefetch;
 mod quarantined;
 mod read;
 mod removal;
@@ -274,19 +275,7 @@ impl SledStore {
     /// # Errors
     /// If another process has it open, another version wrote it, or the disk fails.
     pub fn open(dir: &Path, options: SledOptions) -> Result<(Self, Opened), StoreError> {
-        Self::open_with_values(dir, options, None)
-    }
-
-    /// As `open`, with the value log in this file, such as one on a simulated disk.
-    ///
-    /// # Errors
-    /// As for `open`.
-    pub fn open_with_values(
-        dir: &Path,
-        options: SledOptions,
-        values: Option<&Arc<dyn ValueFile>>,
-    ) -> Result<(Self, Opened), StoreError> {
-        let (store, opened) = Self::open_as_marked(dir, options, values)?;
+        let (store, opened) = Self::open_in_upgrade(dir, options)?;
         store.raise_format()?;
         Ok((store, opened))
     }
@@ -296,7 +285,7 @@ impl SledStore {
     /// # Errors
     /// As for `open`.
     pub fn open_in_upgrade(dir: &Path, options: SledOptions) -> Result<(Self, Opened), StoreError> {
-        Self::open_as_marked(dir, options, None)
+        Self::open_with_values(dir, options, None)
     }
 
     /// Begins to write this release's format. [`Self::clean_values`] brings the present rows into it.
@@ -315,7 +304,14 @@ impl SledStore {
         Ok(())
     }
 
-    fn open_as_marked(
+    /// As `open_in_upgrade`, with the value log in this file, such as one on a simulated disk.
+    ///
+    /// # Errors
+    /// As for `open`.
+    ///
+    /// # Panics
+    /// If the program lacks `althing_fsync`'s system call.
+    pub fn open_with_values(
         dir: &Path,
         options: SledOptions,
         values: Option<&Arc<dyn ValueFile>>,
@@ -613,6 +609,11 @@ impl StateStore for SledStore {
     /// sled itself still waits for a leaf that its cache lacks. Its rows are small, so that is rare.
     fn without_waiting(&self) -> Self {
         Self(Arc::clone(&self.0), Wait::No)
+    }
+
+    fn for_list_among(&self, bytes: u64) -> Self {
+        let prefetches = self.1 == Wait::Yes && bytes <= self.current().cache.prefetched_bytes_max();
+        Self(Arc::clone(&self.0), if prefetches { Wait::Prefetching } else { self.1 })
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {

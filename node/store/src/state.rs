@@ -151,6 +151,12 @@ pub trait StateStore: Clone + Send + Sync + 'static {
         self.clone()
     }
 
+    /// A handle for one of many reads among rows of so many bytes. Its `get` may have the kernel load a row's neighbours.
+    #[must_use]
+    fn for_list_among(&self, _bytes: u64) -> Self {
+        self.clone()
+    }
+
     /// Reads one key.
     ///
     /// # Errors

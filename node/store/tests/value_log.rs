@@ -277,3 +277,99 @@ fn an_erasure_beside_writes_leaves_no_byte_of_removed_values_and_all_others() {
         assert_eq!(engine.get(key.as_bytes()).unwrap().unwrap(), value);
     }
 }
+
+/// A value log whose cache keeps what was read or prefetched, and that counts the reads from its disk.
+struct CountingFile {
+    file: File,
+    cached: std::sync::Mutex<Vec<std::ops::Range<u64>>>,
+}
+
+impl CountingFile {
+    fn is_cached(&self, offset: u64, len: usize) -> bool {
+        let covers = |piece: &std::ops::Range<u64>| piece.start <= offset && offset + len as u64 <= piece.end;
+        self.cached.lock().unwrap().iter().any(covers)
+    }
+
+    /// Returns the reads from the disk, and their bytes.
+    fn cold(&self, read: impl FnOnce()) -> (usize, u64) {
+        self.cached.lock().unwrap().clear();
+        read();
+        let pieces = self.cached.lock().unwrap();
+        (pieces.len(), pieces.iter().map(|piece| piece.end - piece.start).sum())
+    }
+}
+
+impl althing_store::ValueFile for CountingFile {
+    fn size(&self) -> std::io::Result<u64> {
+        Ok(self.file.metadata()?.len())
+    }
+
+    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> std::io::Result<()> {
+        if !self.is_cached(offset, buffer.len()) {
+            self.prefetch(&(offset..offset + buffer.len() as u64));
+        }
+        self.file.read_exact_at(buffer, offset)
+    }
+
+    fn read_cached(&self, buffer: &mut [u8], offset: u64) -> Option<bool> {
+        Some(self.is_cached(offset, buffer.len()) && self.file.read_exact_at(buffer, offset).is_ok())
+    }
+
+    fn prefetch(&self, bytes: &std::ops::Range<u64>) {
+        self.cached.lock().unwrap().push(bytes.clone());
+    }
+
+    fn write_all_at(&self, bytes: &[u8], offset: u64) -> std::io::Result<()> {
+        self.file.write_all_at(bytes, offset)
+    }
+
+    fn sync_data(&self) -> std::io::Result<()> {
+        Ok(())
+    }
+}
+
+#[test]
+fn a_list_reads_ordered_values_in_large_pieces_and_no_other_read_takes_more_than_its_own() {
+    const KEYS: usize = 400;
+    const BYTES: usize = 7_000;
+    let dir = tempfile::tempdir().unwrap();
+    let file = std::sync::Arc::new(CountingFile {
+        file: tempfile::tempfile().unwrap(),
+        cached: std::sync::Mutex::default(),
+    });
+    let engine = SledStore::open_with_values(dir.path(), OPTIONS, Some(&(file.clone() as _)))
+        .unwrap()
+        .0;
+    engine.raise_format().unwrap();
+    let neighbour = Keys {
+        mvcc: Mvcc::open(engine.clone(), althing_raft::ids::GroupId(G.0 + 1)).unwrap(),
+    };
+    let (keys, model) = (keys_in(engine.clone()), keys_in(MemStore::default()));
+    for turn in 0..KEYS {
+        let row = |bytes| [(format!("pod/{}", turn * 37 % KEYS), bytes)].into_iter();
+        put_all(&keys, row(BYTES));
+        put_all(&model, row(BYTES));
+        put_all(&neighbour, row(40_000));
+    }
+    let cold_list = || file.cold(|| assert!(list(&keys, false) == list(&model, false)));
+    let (reads, bytes) = cold_list();
+    assert!(
+        reads >= KEYS && bytes < (KEYS * BYTES * 11 / 10) as u64,
+        "{reads}, {bytes}"
+    );
+
+    let mut steps = 0..3;
+    let first = engine
+        .clean_values(CleaningScope::Order, || steps.next().is_some())
+        .unwrap();
+    assert!(first > 0 && engine.space_use().unwrap().is_partly_ordered);
+    assert!(first + engine.clean_values(CleaningScope::Order, || true).unwrap() >= KEYS as u64);
+    let space = engine.space_use().unwrap();
+    assert_eq!((space.unordered_values, space.is_partly_ordered), (0, false));
+    assert_eq!(engine.clean_values(CleaningScope::Order, || true).unwrap(), 0);
+
+    let (reads, _) = cold_list();
+    assert!(reads <= KEYS / 20, "{reads}");
+    let (reads, bytes) = file.cold(|| assert!(keys.get("pod/7").is_some()));
+    assert!(reads == 1 && bytes < 2 * BYTES as u64, "{reads}, {bytes}");
+}

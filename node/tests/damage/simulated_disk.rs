@@ -77,7 +77,7 @@ struct CommandLog {
 impl CommandLog {
     fn step(&mut self, mvcc: &Mvcc<SledStore>, random: &mut Random) -> Result<(), StoreError> {
         let key = key(random.below(KEYS.into()) as u8);
-        let command = match random.below(12) {
+        let command = match random.below(14) {
             0 => return mvcc.checkpoint().map(|_| self.durable = self.commands.len()),
             1 => {
                 mvcc.engine().clean_values(CleaningScope::Everything, || true)?;
@@ -89,6 +89,10 @@ impl CommandLog {
                 {}
                 return Ok(());
             }
+            12 => return mvcc.engine().erase_removed_values(|| true).map(drop),
+            // Most runs have rows of the format before by then.
+            13 if random.below(4) == 0 => return mvcc.engine().raise_format(),
+            13 => return mvcc.engine().clean_values(CleaningScope::Order, || true).map(drop),
             4 | 5 => Command::Compact(mvcc.current_revision()),
             6 => Command::Delete(Delete {
                 keys: KeyRange::Single(key),

@@ -1,6 +1,7 @@
 //! When the state store's files are worth work. Pure.
 
 use althing_store::{CleaningScope, SpaceUse};
+use std::time::Duration;
 
 const MIB: u64 = 1 << 20;
 /// Less garbage than this of one kind is left alone, and so is less than one part in so many of what is live.
@@ -14,6 +15,45 @@ const SHORT_BYTES_MIN: u64 = 2 * MIB;
 const RELEASE_PERCENT: u64 = 140;
 /// Times its rows that sled's file takes, however new it is.
 pub(super) const SLED_FACTOR: u64 = 2;
+
+/// A member is calm once it has written less than so many bytes of values in each of its looks for `CALM_AFTER`.
+const CALM_BYTES_MAX: u64 = 2 * MIB;
+const CALM_AFTER: Duration = Duration::from_secs(10);
+/// One that is never calm brings its values into order so often.
+const ORDER_INTERVAL_MAX: Duration = Duration::from_secs(3_600);
+
+/// When values are brought into order. That helps only later reads from the disk, so it gives way to many writes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct OrderSchedule {
+    unordered_values: u64,
+    is_under_way: bool,
+    last_busy: Duration,
+    last_in_order: Duration,
+}
+
+impl OrderSchedule {
+    /// Takes a look into account. Times count from any fixed moment.
+    pub(super) fn observe(&mut self, fill: StoreFill, now: Duration) {
+        let before = std::mem::replace(&mut self.unordered_values, fill.space.unordered_values);
+        if self.unordered_values >= before + CALM_BYTES_MAX {
+            self.last_busy = now;
+        }
+        let was_under_way = std::mem::replace(&mut self.is_under_way, fill.space.is_partly_ordered);
+        if !fill.lacks_order() || was_under_way && !self.is_under_way {
+            self.last_in_order = now;
+        }
+    }
+
+    pub(super) fn is_calm(self, now: Duration) -> bool {
+        now >= self.last_busy + CALM_AFTER
+    }
+
+    /// Moved values leave free pages, so it also gives way to their release.
+    pub(super) fn is_due(self, fill: StoreFill, now: Duration) -> bool {
+        let is_time = self.is_calm(now) || now >= self.last_in_order + ORDER_INTERVAL_MAX;
+        is_time && fill.lacks_order() && !fill.is_release_due()
+    }
+}
 
 /// The files, and whether their volume is short of space.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +83,10 @@ impl StoreFill {
     /// Whether free pages should go back to the volume.
     pub(super) fn is_release_due(self) -> bool {
         self.is_short || self.is_behind() && self.space.free_pages >= self.garbage_min()
+    }
+
+    fn lacks_order(self) -> bool {
+        self.space.is_partly_ordered || self.space.unordered_values >= self.garbage_min()
     }
 
     pub(super) fn due_cleaning(self) -> Option<CleaningScope> {
@@ -125,6 +169,27 @@ mod tests {
         };
         let due = [with_free(300), with_free(400), short(with_free(1))].map(StoreFill::is_release_due);
         assert_eq!(due, [false, true, true]);
+    }
+
+    #[test]
+    fn values_are_brought_into_order_when_writes_are_few_or_after_an_hour_and_never_on_a_full_volume() {
+        let with_unordered = |mib| {
+            let mut fill = fill(20, 10, 1_000);
+            fill.space.unordered_values = mib * MIB;
+            fill
+        };
+        let first_due = |look: &dyn Fn(u64) -> StoreFill| {
+            let mut schedule = OrderSchedule::default();
+            (0..10_000).step_by(2).find(|&second| {
+                let (fill, now) = (look(second), Duration::from_secs(second));
+                schedule.observe(fill, now);
+                schedule.is_due(fill, now)
+            })
+        };
+        assert_eq!(first_due(&|second| with_unordered(10 * second.min(30))), Some(40));
+        assert_eq!(first_due(&|second| with_unordered(10 * second)), Some(3_606));
+        assert_eq!(first_due(&|_| with_unordered(60)), None);
+        assert_eq!(first_due(&|_| short(with_unordered(500))), None);
     }
 
     #[test]

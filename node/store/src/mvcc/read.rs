@@ -17,6 +17,9 @@ use std::sync::RwLockReadGuard;
 /// How often a read starts over because listed rows were deleted before it fetched them. After that it keeps the lock.
 const READ_RETRIES: usize = 3;
 
+/// A range with so many rows is likely to be a page of a longer list.
+const LIST_ROWS_MIN: usize = 100;
+
 /// As `RangeAnswer`, for a transaction.
 type TxnAnswer = Result<(Revision, OpResult), OpError>;
 
@@ -63,6 +66,8 @@ struct Shelf<'s, S> {
     store: &'s S,
     group: GroupId,
     locked: bool,
+    /// Of all rows of the group.
+    bytes: u64,
 }
 
 impl State {
@@ -124,10 +129,11 @@ impl Listed<'_> {
     /// `None` if a row was deleted since: the caller lists again.
     fn fetch<S: StateStore>(self, from: &Shelf<'_, S>) -> Result<Option<Result<RangeResult, OpError>>, StoreError> {
         let mut kvs = Collector::new(self.range, self.rows.len());
+        let for_list = (self.rows.len() >= LIST_ROWS_MIN).then(|| from.store.for_list_among(from.bytes));
         for (place, found) in self.rows {
             let row = match found {
                 Found::Stored(key) if !needs_values(self.range) => from.store.get_head(&key)?,
-                found @ (Found::Here(_) | Found::Stored(_)) => found.fetch(from.store)?,
+                found @ (Found::Here(_) | Found::Stored(_)) => found.fetch(for_list.as_ref().unwrap_or(from.store))?,
             };
             if row.is_none() && !from.locked {
                 return Ok(None);
@@ -297,6 +303,7 @@ impl<S: StateStore> Mvcc<S> {
             store,
             group: self.group,
             locked: hold,
+            bytes: state.index.sums.bytes,
         };
         (shelf, hold.then_some(state))
     }

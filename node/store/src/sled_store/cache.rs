@@ -35,6 +35,12 @@ impl Cache {
         self.on_disk.load(Ordering::Relaxed).min(self.bytes)
     }
 
+    /// Most rows for whose lists values are prefetched: the kernel's cache must keep those until their turn. With the default size of this
+    /// cache, that is a quarter of the member's memory.
+    pub(super) fn prefetched_bytes_max(&self) -> u64 {
+        self.bytes.saturating_mul(4)
+    }
+
     fn is_outgrown(&self) -> bool {
         self.on_disk.load(Ordering::Relaxed) > self.bytes
     }

@@ -72,6 +72,25 @@ impl InlineStarts {
     }
 }
 
+/// How far the values are in the order of their rows. A start knows nothing of that.
+#[derive(Default)]
+pub(super) struct OrderProgress {
+    /// Bytes of values that were counted since the last pass began, other than by the cleaner.
+    pub(super) new_bytes: u64,
+    /// The key of sled from which an unfinished pass goes on.
+    pub(super) resumes_at: Option<Vec<u8>>,
+}
+
+impl OrderProgress {
+    /// The key of sled at which a pass begins or goes on.
+    pub(super) fn begin(&mut self) -> Vec<u8> {
+        if self.resumes_at.is_none() {
+            self.new_bytes = 0;
+        }
+        self.resumes_at.get_or_insert_with(|| vec![DATA]).clone()
+    }
+}
+
 /// The sums of all rows.
 #[derive(Default)]
 pub(super) struct RowCensus {
@@ -79,12 +98,19 @@ pub(super) struct RowCensus {
     pub(super) inline_bytes: u64,
     pub(super) inline_starts: InlineStarts,
     pub(super) without_heads: u64,
+    pub(super) order: OrderProgress,
     /// Bytes of values in each segment of the value log that has any.
     segments: BTreeMap<u64, u64>,
 }
 
 impl RowCensus {
     pub(super) fn add(&mut self, row: RowSpace) {
+        self.add_moved(row);
+        self.order.new_bytes += row.logged.map_or(0, |extent| extent.len.into());
+    }
+
+    /// As `add`, for a row that the cleaner has written.
+    pub(super) fn add_moved(&mut self, row: RowSpace) {
         self.count(row, u64::saturating_add);
         if let Some(at) = row.inline_at {
             self.inline_starts.add(at);

@@ -16,6 +16,9 @@ const REGION_PAGES: usize = 128;
 /// The pages of one region are a segment, which is the unit of cleaning.
 pub(super) const SEGMENT_BYTES: u64 = REGION_PAGES as u64 * PAGE_BYTES;
 
+/// A basic cloud volume transfers about so much in the time of one more read.
+const GAP_BYTES_MAX: u64 = 32 << 10;
+
 /// The unused rest of a value's own pages is at most so much of its length.
 pub const PADDING_PERCENT_MAX: u64 = 40;
 /// Values that need fewer pages together fill the shortest gaps. More of them take long runs, and so few system calls.
@@ -55,6 +58,11 @@ pub(super) struct Extent {
 impl Extent {
     pub(super) fn end(self) -> u64 {
         self.offset + u64::from(self.len)
+    }
+
+    /// Whether one read from the disk may as well take both, with the gap between them.
+    pub(super) fn leads_to(self, next: Self) -> bool {
+        (self.end()..self.end() + GAP_BYTES_MAX).contains(&next.offset)
     }
 
     pub(super) fn segments(self) -> Range<u64> {

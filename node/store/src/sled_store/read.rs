@@ -51,8 +51,7 @@ impl Database {
         let bytes = match stored {
             Stored::Inline(bytes) => Bytes::from_owner(row.clone()).slice(row.len() - bytes.len()..),
             Stored::Logged(pointer) => self
-                .values
-                .read(pointer, wait)
+                .read_value(at, pointer, wait)
                 .map_err(|error| self.locate(at, kind, error))?,
             Stored::Chunked(chunks, len) => {
                 let mut value = Vec::new();

@@ -25,6 +25,9 @@ pub trait ValueFile: Send + Sync {
         None
     }
 
+    /// Asks the kernel to load these bytes into its cache, and does not wait for that.
+    fn prefetch(&self, _bytes: &Range<u64>) {}
+
     /// Extends the file if needed.
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
 
@@ -86,6 +89,14 @@ impl ValueFile for StdValueFile {
             Err(Errno::AGAIN) => Some(false),
             Err(_) => None,
         }
+    }
+
+    #[cfg(target_os = "linux")]
+    fn prefetch(&self, bytes: &Range<u64>) {
+        use rustix::fs::{Advice, fadvise};
+        let len = std::num::NonZero::new(bytes.end - bytes.start);
+        // A read that follows reports what is wrong.
+        let _ = fadvise(&self.0, bytes.start, len, Advice::WillNeed);
     }
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {

@@ -39,6 +39,8 @@ impl Pointer {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Wait {
     Yes,
+    /// Yes, and it has the values around its own loaded too: a list will need them.
+    Prefetching,
     No,
 }
 
@@ -122,7 +124,9 @@ impl ValueLog {
         let read = match (self.file.read_cached(&mut value, extent.offset), wait) {
             (Some(true), _) => Ok(()),
             (Some(false), Wait::No) => return Err(StoreError::WouldWait),
-            (Some(false), Wait::Yes) | (None, _) => self.file.read_exact_at(&mut value, extent.offset),
+            (Some(false), Wait::Yes | Wait::Prefetching) | (None, _) => {
+                self.file.read_exact_at(&mut value, extent.offset)
+            }
         };
         let what = match read {
             Ok(()) if crc32c::crc32c(&value) == checksum => return Ok(value.into()),
@@ -132,6 +136,10 @@ impl ValueLog {
             Err(error) => return Err(io_error("read", &self.path)(error)),
         };
         Err(self.damaged(format!("the value at byte {} {what}", extent.offset)))
+    }
+
+    pub(super) fn prefetch(&self, bytes: &Range<u64>) {
+        self.file.prefetch(bytes);
     }
 
     /// The bytes at a value's place, whatever their checksum; none if they cannot be read.

@@ -169,7 +169,10 @@ impl Database {
         rows.batch.insert(LEDGER_KEY, rows.ledger.encode());
         writer.ledger = rows.ledger;
         rows.removed.into_iter().for_each(|row| writer.census.subtract(row));
-        rows.added.into_iter().for_each(|row| writer.census.add(row));
+        rows.added.into_iter().for_each(|row| match role {
+            Role::Caller => writer.census.add(row),
+            Role::Cleaner => writer.census.add_moved(row),
+        });
         // The copy is not in use yet: if either batch fails, it is given up.
         let copy = writing.copy.take().map(|copy| (copy, rows.batch.clone()));
         let end = self.apply_rows(writer, rows.batch, rows.weight)?;
