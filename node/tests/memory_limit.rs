@@ -2,6 +2,7 @@
 
 mod admission;
 pub(crate) mod cluster;
+mod forwarded;
 mod loads;
 mod search;
 pub(crate) mod shares;

@@ -1,7 +1,8 @@
-//! A seeded search: whatever one tenant asks for, no member exceeds its memory, and no neighbour is refused.
+//! A seeded search: whatever one tenant asks for among up to a thousand, no member exceeds its memory, and no neighbour is refused.
 //!
 //! `ALTHING_REQUEST_SEEDS=17..18` chooses the runs. A seed repeats the requests, but not their timing.
 
+mod crowd;
 mod draw;
 
 use super::cluster::{LimitedCluster, Scale};
@@ -12,9 +13,11 @@ use crate::support::random::Random;
 use crate::support::raw::Raw;
 use crate::support::{Node, PATIENCE, eventually, leader_of};
 use althing_admin::KeyspaceRequest;
+use althing_admin::memory::Memory;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::lease_client::LeaseClient;
 use althing_api::pb::etcdserverpb::{LeaseGrantRequest, WatchResponse};
+use crowd::Crowd;
 use draw::{Call, Draw, HASH_KV, KINDS, LEASE, SNAPSHOT, big};
 use futures::future::join_all;
 use prost::Message;
@@ -30,6 +33,8 @@ use tonic::transport::Channel;
 const MEMBERS: usize = 4;
 /// Bursts of one run, of which two run at a time.
 const BURSTS: usize = 4;
+/// Runs that share a cluster and its other tenants.
+const RUNS_PER_CROWD: u64 = 25;
 const CLIENTS_MAX: usize = 400;
 /// Each takes a tenth of a second of a CPU.
 const LOGINS_MAX: usize = 50;
@@ -307,30 +312,76 @@ async fn neighbour(node: &Node, bytes: usize) {
     assert_eq!(get(&channel, &key).await.map(|value| value.len()), Some(bytes));
 }
 
+/// What a member's parts count, and its anonymous memory.
+fn counted_and_anonymous(memory: &Memory) -> (u64, u64) {
+    let parts = memory
+        .parts
+        .iter()
+        .filter(|(name, _)| !["program", "other"].contains(&name.as_str()));
+    (
+        parts.map(|(_, bytes)| bytes).sum(),
+        memory.resident_bytes - memory.parts["program"],
+    )
+}
+
+async fn search_in_one_crowd(scale: Scale, seeds: &[u64], tally: &mut Tally) {
+    let mut cluster = LimitedCluster::start(scale, MEMBERS).await;
+    create_as(&cluster.nodes, "neighbour", &replicated(3)).await;
+    let mut draw = Draw(Random(!(seeds[0] / RUNS_PER_CROWD)));
+    let mut crowd = Crowd::draw(&cluster.nodes, &mut draw, scale.of(8, 1_000)).await;
+    let mut peak: Option<Memory> = None;
+    for &seed in seeds {
+        let nodes = &cluster.nodes;
+        let neighbours = async {
+            for node in nodes.iter().cycle() {
+                neighbour(node, 100).await;
+                let look = node.admin().memory().await.unwrap();
+                let looks = peak.take().into_iter().chain([look]);
+                peak = looks.max_by_key(|memory| counted_and_anonymous(memory).1);
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        };
+        let (names, bursts) = crowd.stir(&mut Draw(Random(!seed)));
+        let others = async {
+            let mut results = Vec::new();
+            for burst in &bursts {
+                let all = join_all(names.iter().map(|name| burst.run(&nodes[burst.member], name))).await;
+                results.extend(all.into_iter().flatten().map(|result| (burst.kind, result)));
+            }
+            results
+        };
+        let results = tokio::select! {
+            ((), results) = futures::future::join(run(nodes, seed, tally), others) => results,
+            () = neighbours => unreachable!("the neighbour never ends"),
+        };
+        results
+            .into_iter()
+            .for_each(|(kind, result)| tally.add(seed, kind, &result));
+        cluster.check(&format!("seed {seed}")).await;
+        tally
+            .failures
+            .range((seed, String::new())..)
+            .for_each(|failure| println!("failed: {failure:?}"));
+    }
+    let peak = peak.unwrap();
+    let (counted, anonymous) = counted_and_anonymous(&peak);
+    println!(
+        "at the peak of {} MiB of anonymous memory, the parts count {} %: {:?}",
+        anonymous >> 20,
+        100 * counted / anonymous,
+        peak.parts
+    );
+}
+
 async fn search(scale: Scale, seeds: Range<u64>) {
     let seeds = std::env::var("ALTHING_REQUEST_SEEDS").map_or(seeds, |chosen| {
         let (first, end) = chosen.split_once("..").expect("seeds such as 17..18");
         first.parse().unwrap()..end.parse().unwrap()
     });
     crate::connections::raise_own_limit();
-    let (mut cluster, mut tally) = (LimitedCluster::start(scale, MEMBERS).await, Tally::default());
-    create_as(&cluster.nodes, "neighbour", &replicated(3)).await;
-    for seed in seeds.clone() {
-        let neighbours = async {
-            for node in cluster.nodes.iter().cycle() {
-                neighbour(node, 100).await;
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
-        };
-        tokio::select! {
-            () = run(&cluster.nodes, seed, &mut tally) => {}
-            () = neighbours => unreachable!("the neighbour never ends"),
-        }
-        cluster.check(&format!("seed {seed}")).await;
-        tally
-            .failures
-            .range((seed, String::new())..)
-            .for_each(|failure| println!("failed: {failure:?}"));
+    let mut tally = Tally::default();
+    for seeds in Vec::from_iter(seeds.clone()).chunk_by(|one, next| one / RUNS_PER_CROWD == next / RUNS_PER_CROWD) {
+        search_in_one_crowd(scale, seeds, &mut tally).await;
     }
     println!("{:?}", tally.outcomes);
     assert!(
@@ -348,7 +399,7 @@ async fn search(scale: Scale, seeds: Range<u64>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_requests_of_one_tenant_kill_a_member_or_cost_a_neighbour_one() {
+async fn no_requests_of_tenants_kill_a_member_or_cost_a_neighbour_one() {
     search(Scale::Quick, 0..althing_search::amount(4, 18)).await;
 }
 
