@@ -246,6 +246,11 @@ impl Cluster {
         self.data.iter().map(|data| usage::disk(data)).collect()
     }
 
+    /// The folder of a member's data.
+    pub(super) fn data_folder(&self, member: usize) -> &Path {
+        &self.data[member]
+    }
+
     /// What each member has used since its start.
     pub(super) fn usage(&self) -> Result<Vec<Usage>> {
         self.members

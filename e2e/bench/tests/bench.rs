@@ -303,3 +303,21 @@ fn members_under_a_quota_serve_each_workload_and_their_costs_are_counted() {
         }
     }
 }
+
+#[test]
+#[ignore = "needs root and etcd: cargo xtask setup"]
+fn a_member_with_several_tenants_starts_cold_and_has_all_their_values() {
+    let _alone = alone();
+    let options = althing_bench::capacity::Options {
+        gib: 0.01,
+        tenants: 3,
+        memory_mib: 512,
+        updates_at_once: 2,
+        without_full_read: false,
+        update_seconds: 2,
+        rate: 2,
+    };
+    let report = althing_bench::capacity::capacity(&options, &node()).unwrap();
+    assert!(report.start.reads > 0 && report.full_read.unwrap().read_mib > 5.0);
+    assert!(report.updates[0].live_mib > 10.0);
+}

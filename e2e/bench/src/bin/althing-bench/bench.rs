@@ -2,6 +2,7 @@
 
 mod backup;
 mod baseline;
+mod capacity;
 pub(crate) mod flags;
 mod idle;
 mod insight;
@@ -70,6 +71,8 @@ pub(crate) enum Task {
     Large(streams::Large),
     /// Measure tenants of real size beside a cluster of etcd for each: their cost, a storm of lists, floods and restarts.
     Tenants(tenants::Args),
+    /// Fill one member with tenants, and measure its cold start, a cold read of all values, and its files under updates.
+    Capacity(capacity::Args),
     /// Measure a kube-apiserver with its state in Althing, beside one with its state in etcd.
     Apiserver(streams::Apiserver),
     /// Measure what the operator needs for many clusters: processor time, memory, duration of reconciliations, requests.
@@ -92,7 +95,12 @@ impl Task {
     pub(crate) fn measures_here(&self) -> bool {
         match self {
             Self::Tenants(args) => args.is_small(),
-            Self::Etcd(_) | Self::Instructions(_) | Self::Scale(_) | Self::Baseline(_) | Self::Rollback(_) => false,
+            Self::Etcd(_)
+            | Self::Instructions(_)
+            | Self::Scale(_)
+            | Self::Baseline(_)
+            | Self::Rollback(_)
+            | Self::Capacity(_) => false,
             Self::Reads(_)
             | Self::Idle(_)
             | Self::Profile(_)
@@ -163,6 +171,7 @@ pub(crate) fn run(task: Task) -> Result<()> {
         Task::Leases(args) => streams::leases(args),
         Task::Large(args) => streams::large(args),
         Task::Tenants(args) => tenants::run(args),
+        Task::Capacity(args) => capacity::run(args),
         Task::Apiserver(args) => streams::apiserver(args),
         Task::Operator(args) => operator::operator(args),
         Task::Backup(args) => backup::backup(args),
