@@ -22,8 +22,8 @@ pub(crate) struct MemoryLimit {
     budgets: Budgets,
     /// Bytes of all key indexes.
     indexes: AtomicU64,
-    /// Bytes of the connections and watches of clients.
-    clients: AtomicU64,
+    /// Bytes of keyspaces and replicas without their keys, and of the connections and watches of clients.
+    kept_open: AtomicU64,
     is_reached: AtomicBool,
 }
 
@@ -33,7 +33,7 @@ impl MemoryLimit {
     pub(crate) fn new(budgets: Budgets) -> Self {
         Self {
             budgets,
-            clients: AtomicU64::new(0),
+            kept_open: AtomicU64::new(0),
             indexes: AtomicU64::new(0),
             is_reached: AtomicBool::new(false),
         }
@@ -95,13 +95,13 @@ impl MemoryLimit {
     #[must_use]
     pub(crate) fn response_bytes_max(&self) -> u64 {
         self.budgets
-            .responses(self.indexes.load(Ordering::Relaxed) + self.clients.load(Ordering::Relaxed))
+            .responses(self.indexes.load(Ordering::Relaxed) + self.kept_open.load(Ordering::Relaxed))
     }
 
-    /// Notes what clients keep open. Returns whether it has changed.
-    pub(crate) fn set_clients(&self, connections: usize, watches: usize) -> bool {
-        let bytes = connections as u64 * BUSY_CONNECTION_BYTES + watches as u64 * WATCH_BYTES;
-        self.clients.swap(bytes, Ordering::Relaxed) != bytes
+    /// Notes what the member and its clients keep open. Returns whether it has changed.
+    pub(crate) fn set_open(&self, shard_bytes: u64, connections: usize, watches: usize) -> bool {
+        let bytes = shard_bytes + connections as u64 * BUSY_CONNECTION_BYTES + watches as u64 * WATCH_BYTES;
+        self.kept_open.swap(bytes, Ordering::Relaxed) != bytes
     }
 
     /// Bytes of all key indexes from which on puts are refused.
@@ -143,6 +143,14 @@ mod tests {
         assert_eq!(refused, [false, true, true, false, false, true]);
         let why = limit.writes_refused().unwrap();
         assert!(why.contains("168 MiB of a memory limit of 512 MiB"), "{why}");
+    }
+
+    #[test]
+    fn a_thousand_idle_tenants_leave_less_for_responses() {
+        let limit = MemoryLimit::new(Budgets::of(512 << 20));
+        assert_eq!(limit.response_bytes_max() >> 20, 288);
+        limit.set_open(crate::config::memory::shard_bytes(1_000, 1_000), 0, 0);
+        assert_eq!(limit.response_bytes_max() >> 20, 147);
     }
 
     #[test]

@@ -354,6 +354,36 @@ async fn a_tenant_without_a_quota_stops_at_its_share_of_the_volume_and_its_neigh
     assert!(node.terminate().success());
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, to mount a small file system"]
+async fn two_tenants_that_fill_their_shares_in_turn_leave_room_for_a_third() {
+    use crate::keyspaces::{asked, channel, put};
+    let volume = Small::mount(300);
+    let mut node = node_on(volume.0.path(), 32 * MIB);
+    node.run();
+    node.bootstrap().await;
+    let names = ["first", "second", "third"].map(str::to_owned);
+    crate::many_tenants::create_all(std::slice::from_ref(&node), names.iter().cloned(), &asked(1)).await;
+    for name in &names[..2] {
+        let mut kv = althing_api::pb::etcdserverpb::kv_client::KvClient::new(channel(&node, 2379, name).await);
+        let request = althing_api::pb::etcdserverpb::PutRequest {
+            key: "k".into(),
+            value: vec![7; 100_000].into(),
+            ..Default::default()
+        };
+        let refusal = loop {
+            if let Err(status) = kv.put(request.clone()).await {
+                break status;
+            }
+        };
+        assert_eq!(refusal.message(), NO_SPACE);
+    }
+    let third = channel(&node, 2379, &names[2]).await;
+    for _ in 0..20 {
+        put(&third, "k", &"v".repeat(10_000)).await;
+    }
+}
+
 /// Three members, the first one on the small volume. It has no reserve, so its log itself reaches the end of the
 /// volume.
 async fn three_on(volume: &Small) -> (Node, [Node; 2]) {

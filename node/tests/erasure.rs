@@ -1,10 +1,12 @@
-//! A purge leaves no byte of a tenant's keys and values in any file of any member.
+//! A purge leaves no byte of a tenant's keys, values and roles in any file of any member.
 
 use crate::keyspaces::{channel, get, put};
 use crate::many_tenants::{create_as, replicated};
 use crate::support::{Node, cluster_of, eventually, leader_of};
 use althing_admin::tenants::PurgedTenant;
 use althing_admin::{KeyspaceRequest, Partitioning};
+use althing_api::pb::etcdserverpb::AuthRoleAddRequest;
+use althing_api::pb::etcdserverpb::auth_client::AuthClient;
 use std::path::Path;
 use std::process::Command;
 
@@ -119,4 +121,27 @@ async fn holders_former_holders_and_a_member_that_was_down_erase_a_purged_tenant
             );
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_keyspace_that_is_dropped_by_its_name_is_erased_with_the_names_of_its_roles() {
+    let nodes = cluster_of(1).await;
+    let request = KeyspaceRequest {
+        shards: 3,
+        partitioning: Some(Partitioning::Range {
+            split_keys: vec!["a".to_owned(), "b".to_owned()],
+        }),
+        ..replicated(1)
+    };
+    create_as(&nodes, "leaves", &request).await;
+    let leaves = channel(&nodes[0], 2379, "leaves").await;
+    put(&leaves, SECRET, SECRET).await;
+    let name = format!("{SECRET}-admins");
+    AuthClient::new(leaves)
+        .role_add(AuthRoleAddRequest { name })
+        .await
+        .unwrap();
+    nodes[0].admin().drop_keyspace("leaves").await.unwrap();
+    purged(&[&nodes[0]], |tenant| tenant.erased_at.is_some()).await;
+    assert_eq!(files_with_secret(&nodes[0].data_dir()), [""; 0]);
 }

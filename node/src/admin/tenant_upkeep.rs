@@ -9,11 +9,13 @@ use super::overview::ask_all;
 use super::tenants::close_deleted;
 use crate::clock::wall_seconds;
 use crate::diagnostics::descriptions::Question;
+use crate::storage::groups::Store;
 use althing_admin::migration;
 use althing_admin::staging::{EXPIRY_SECONDS, FREEZE_SECONDS_MAX, RENEW_SECONDS};
 use althing_raft::ids::{GroupId, Now};
 use althing_routing::platform::Replicas;
 use althing_shard::map::{FeatureLevel, KeyspaceId};
+use althing_shard::meta::MetaChange;
 use althing_shard::meta::tenants::{DepartureRecord, InPlaceProgress, TenantChange, TenantMap};
 use althing_store::codec::encode_command;
 use althing_store::ops::Command;
@@ -209,6 +211,20 @@ async fn finish_deletions(context: &Context) {
     }
 }
 
+/// Earlier maps have a keyspace's split keys, users and roles. A compaction keeps the keys that were deleted at its own revision, so a
+/// further version comes first. Returns whether both are applied.
+async fn compact_maps_through(context: &Context, meta: &Store, version: u64) -> bool {
+    let propose = |command: Command| {
+        let mut encoded = BytesMut::new();
+        encode_command(&command, &mut encoded);
+        context.layer.platform.propose(GroupId::META, encoded.freeze())
+    };
+    propose(Command::Txn(MetaChange::default().into_txn(version)))
+        .await
+        .is_ok()
+        && propose(Command::Compact(meta.current_revision())).await.is_ok()
+}
+
 async fn follow_erasures(context: &Context) {
     loop {
         tokio::time::sleep(ERASURE_INTERVAL).await;
@@ -224,20 +240,10 @@ async fn follow_erasures(context: &Context) {
         let due = context.tenants(&cached).due_erasures(wall_seconds());
         let members = cached.state.members.keys().copied();
         let awaited = Vec::from_iter(members.filter(|member| cached.tenants.erasure_due_at(*member).is_some()));
+        let version = cached.state.version;
         drop(cached);
-        if !due.is_empty() {
-            // Earlier maps have the keys at which its shards were split, and the ranges of its roles.
-            let mut compaction = BytesMut::new();
-            encode_command(&Command::Compact(meta.current_revision()), &mut compaction);
-            if context
-                .layer
-                .platform
-                .propose(GroupId::META, compaction.freeze())
-                .await
-                .is_ok()
-            {
-                update(context, &|map| map.begin_erasures(&due)).await;
-            }
+        if !due.is_empty() && compact_maps_through(context, &meta, version).await {
+            update(context, &|map| map.begin_erasures(&due)).await;
         }
         let reports = ask_all::<u64>(context, awaited, Question::ErasedVersion).await;
         let reported = BTreeMap::from_iter(

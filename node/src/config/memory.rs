@@ -27,6 +27,11 @@ const WATCH_KEYS_SHARE: u64 = 16;
 /// About the bytes of a watch: its places in its client's stream and in the feed of its shard.
 pub(crate) const WATCH_BYTES: u64 = 1_300;
 
+/// About the bytes of so many idle keyspaces and replicas. Every member has a server for each keyspace.
+pub(crate) fn shard_bytes(keyspaces: usize, replicas: usize) -> u64 {
+    keyspaces as u64 * (80 << 10) + replicas as u64 * (64 << 10)
+}
+
 /// What the parts of a member may keep in memory, in bytes. All of them together leave room for the program, for clients' connections and for
 /// the key indexes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

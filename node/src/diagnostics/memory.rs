@@ -1,6 +1,6 @@
 //! What takes the member's memory. Each part is counted where it grows, or estimated from such counts: a look costs little.
 
-use crate::config::memory::WATCH_BYTES;
+use crate::config::memory::{WATCH_BYTES, shard_bytes};
 use crate::net::connection_limits::ConnectionSlots;
 use crate::replica::Replicas;
 use crate::storage::groups::Groups;
@@ -56,6 +56,10 @@ impl MemoryParts {
         let outgoing = self.tenants.memory().usage();
         let known = [
             ("key_index", index),
+            (
+                "shards",
+                shard_bytes(self.tenants.shares().keyspaces(), self.stores.count()),
+            ),
             ("store_cache", cache),
             ("pending_rows", pending),
             ("raft_log", log),

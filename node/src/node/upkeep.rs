@@ -36,7 +36,7 @@ pub(super) fn spawn(
     } = admin;
     let mut tasks = Tasks::default();
     tasks.spawn(allocator_purge::run(setup.memory_limit.total()));
-    tasks.spawn(Arc::clone(member).count_clients(Arc::clone(&replicas.tenants)));
+    tasks.spawn(Arc::clone(member).count_what_is_open(Arc::clone(&replicas.tenants)));
     tasks.spawn(volume_shares::run(Arc::clone(member), Arc::clone(&replicas.tenants)));
     tasks.spawn(withdrawal::run(Arc::clone(member)));
     tasks.spawn(balancer::run(Arc::clone(member), Arc::clone(layer)));

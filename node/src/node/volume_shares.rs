@@ -25,7 +25,11 @@ pub(super) async fn run(member: Arc<LocalMember>, tenants: Arc<Tenants>) {
     loop {
         let (replicas, room) = (member.stores.stored_bytes(), member.volume.last_room());
         let used: u64 = replicas.iter().map(|(_, bytes)| bytes).sum();
-        tenants.set_used(SharedSpace::Volume, used.saturating_add(room), &replicas);
+        tenants.set_used(
+            SharedSpace::Volume,
+            used.saturating_add(member.volume.shared_room()),
+            &replicas,
+        );
         tokio::time::sleep(pause(room)).await;
     }
 }

@@ -1,6 +1,7 @@
 //! The member that answers, for the calls that are about it and not about keys.
 
 use crate::activity::Activity;
+use crate::config::memory::shard_bytes;
 use crate::diagnostics::memory::MemoryParts;
 use crate::diagnostics::recorder::Recorder;
 use crate::diagnostics::scrape::Scraper;
@@ -120,12 +121,13 @@ impl LocalMember {
         self.listed_id.get().or_else(look_up).map_or(me.0, |id| *id)
     }
 
-    /// Takes what the connections and watches of clients need out of the budget for responses, until the task is aborted.
-    pub(crate) async fn count_clients(self: Arc<Self>, tenants: Arc<Tenants>) {
+    /// Takes what shards, connections and watches need out of the budget for responses, until the task is aborted.
+    pub(crate) async fn count_what_is_open(self: Arc<Self>, tenants: Arc<Tenants>) {
         loop {
+            let shards = shard_bytes(tenants.shares().keyspaces(), self.stores.count());
             if self
                 .memory_limit
-                .set_clients(self.client_slots.taken(), tenants.watches())
+                .set_open(shards, self.client_slots.taken(), tenants.watches())
             {
                 tenants.memory().set_limit(self.memory_limit.response_bytes_max());
             }

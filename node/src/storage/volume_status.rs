@@ -241,6 +241,11 @@ impl VolumeStatus {
         }
     }
 
+    /// The part of that which tenants share. The rest is for small tenants, and for what the files of stopped ones still grow.
+    pub(crate) fn shared_room(&self) -> u64 {
+        self.last_room().saturating_sub(self.reserve / 2)
+    }
+
     /// See [`DiskSpace::is_exhausted`]. It does not ask the disk.
     pub(crate) fn was_exhausted(&self) -> bool {
         self.disk_space.is_exhausted(self.free.0.load(Ordering::Relaxed))

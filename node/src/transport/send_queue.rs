@@ -109,19 +109,10 @@ impl SendQueue {
             }
             Some(_) | None => Queued::Turn(messages),
         };
-        let (bytes, permits) = match &parcel {
-            // It is never refused: the peer has its beginning.
-            Queued::Rest(frames) => (frames.iter().map(|frame| frame.len() as u64).sum(), 0),
-            Queued::Turn(messages) => {
-                let bytes: u64 = messages.iter().map(entry_bytes).sum();
-                (bytes, u32::try_from(bytes).unwrap_or(u32::MAX).min(ENTRY_BYTES_MAX))
-            }
-        };
-        let Ok(permit) = Arc::clone(&self.room).try_acquire_many_owned(permits) else {
+        let Some(room) = self.reserve(&parcel) else {
             self.failures.inc();
             return Err(Refused);
         };
-        let room = (permit, self.tenants.memory().charge(MemoryAccount::BACKGROUND, bytes));
         // Under the lock, so that nothing overtakes it.
         self.waiting.fetch_add(1, Ordering::AcqRel);
         self.queue.try_send((parcel, room)).map_err(|_| {
@@ -129,6 +120,27 @@ impl SendQueue {
             self.failures.inc();
             Refused
         })
+    }
+
+    fn reserve(&self, parcel: &Queued) -> Option<ParcelReservation> {
+        let memory = self.tenants.memory();
+        let (permits, reservation) = match parcel {
+            // It is never refused: the peer has its beginning.
+            Queued::Rest(frames) => {
+                let bytes = frames.iter().map(|frame| frame.len() as u64).sum();
+                (0, memory.charge(MemoryAccount::BACKGROUND, bytes))
+            }
+            Queued::Turn(messages) => {
+                let bytes: u64 = messages.iter().map(entry_bytes).sum();
+                let held = u64::from(ENTRY_BYTES_MAX) - self.room.available_permits() as u64;
+                let permits = u32::try_from(bytes).unwrap_or(u32::MAX).min(ENTRY_BYTES_MAX);
+                (permits, memory.try_enqueue(held, bytes)?)
+            }
+        };
+        Some((
+            Arc::clone(&self.room).try_acquire_many_owned(permits).ok()?,
+            reservation,
+        ))
     }
 
     fn frames(&self, messages: &[Message]) -> Vec<Bytes> {

@@ -35,6 +35,8 @@ const MEMBERS: usize = 4;
 const BURSTS: usize = 4;
 /// Runs that share a cluster and its other tenants.
 const RUNS_PER_CROWD: u64 = 25;
+/// Leaves room for `default`, the neighbour, a run's tenant and those of the runs before, which are being dropped.
+const CROWD_MAX: usize = althing_shard::meta::KEYSPACES_MAX - 10;
 const CLIENTS_MAX: usize = 400;
 /// Each takes a tenth of a second of a CPU.
 const LOGINS_MAX: usize = 50;
@@ -328,7 +330,7 @@ async fn search_in_one_crowd(scale: Scale, seeds: &[u64], tally: &mut Tally) {
     let mut cluster = LimitedCluster::start(scale, MEMBERS).await;
     create_as(&cluster.nodes, "neighbour", &replicated(3)).await;
     let mut draw = Draw(Random(!(seeds[0] / RUNS_PER_CROWD)));
-    let mut crowd = Crowd::draw(&cluster.nodes, &mut draw, scale.of(8, 1_000)).await;
+    let mut crowd = Crowd::draw(&cluster.nodes, &mut draw, scale.of(8, CROWD_MAX)).await;
     let mut peak: Option<Memory> = None;
     for &seed in seeds {
         let nodes = &cluster.nodes;

@@ -1,6 +1,7 @@
 //! What the tenants send. Their objects have 2 to 10 KiB, and the lasting ones 300 to 700 bytes.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use althing_proto::etcdserverpb::kv_client::KvClient;
 use althing_proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -8,6 +9,7 @@ use althing_proto::etcdserverpb::request_op::Request;
 use althing_proto::etcdserverpb::{CompactionRequest, PutRequest, RangeRequest, RequestOp, StatusRequest, TxnRequest};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
+use tokio::time::sleep;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -18,7 +20,10 @@ const LASTING_BYTES: Range<usize> = 300..700;
 pub(super) const MEAN_OBJECT_BYTES: usize = usize::midpoint(OBJECT_BYTES.start, OBJECT_BYTES.end);
 /// As `althing backup` asks.
 const PAGE_KEYS: i64 = 500;
+/// Objects, in four requests at least.
 const UNDER_WAY: usize = 64;
+const ATTEMPTS: usize = 100;
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// A prime above any count of objects, so its multiples visit each once.
 const STRIDE: u64 = 2_654_435_761;
 
@@ -85,10 +90,11 @@ impl TenantClients {
                     success,
                     ..TxnRequest::default()
                 };
-                async move { KvClient::new(channel.clone()).txn(request).await.map(drop) }
+                send(channel.clone(), request)
             })
         });
-        stream::iter(requests).buffer_unordered(UNDER_WAY).try_collect().await
+        let under_way = (UNDER_WAY / at_once).max(4);
+        stream::iter(requests).buffer_unordered(under_way).try_collect().await
     }
 
     async fn each<T: Default + Extend<U>, U>(&self, call: impl AsyncFn(Channel) -> Outcome<U>) -> Outcome<T> {
@@ -149,6 +155,18 @@ impl TenantClients {
         }
         Ok(values)
     }
+}
+
+/// Repeats a request that the member has refused, as etcd's clients do.
+async fn send(channel: Channel, request: TxnRequest) -> Outcome {
+    let mut kv = KvClient::new(channel);
+    for _ in 1..ATTEMPTS {
+        match kv.txn(request.clone()).await {
+            Err(status) if status.message().ends_with("too many requests") => sleep(RETRY_PAUSE).await,
+            outcome => return outcome.map(drop),
+        }
+    }
+    kv.txn(request).await.map(drop)
 }
 
 async fn revision(channel: Channel) -> Outcome<i64> {

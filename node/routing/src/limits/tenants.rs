@@ -408,6 +408,12 @@ impl Shares {
         self.0.groups.is_empty()
     }
 
+    /// How many keyspaces there are.
+    #[must_use]
+    pub fn keyspaces(&self) -> usize {
+        self.0.weights.len().max(1)
+    }
+
     /// The weight of a keyspace; the default one if it is not known.
     #[must_use]
     pub fn weight_of(&self, keyspace: KeyspaceId) -> u32 {

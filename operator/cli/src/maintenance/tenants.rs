@@ -172,6 +172,9 @@ pub(super) async fn purge(
         )]);
     }
     let Some(tenant) = listed.tenants.iter().find(|tenant| tenant.uid == *uid) else {
+        if let Some(purged) = listed.purged.iter().rfind(|tenant| tenant.uid == *uid) {
+            return print_lines(&[format!("tenant {uid} is purged already: {}", erasure(purged).1)]);
+        }
         return Err(Error::Maintenance(format!(
             "{cluster} has no tenant {uid}\n  `althing tenants {cluster}` lists the UIDs"
         )));

@@ -27,6 +27,8 @@ const HEADROOM_BYTES: u64 = 16 << 20;
 const CAPACITY_MIN: u64 = 24 << 20;
 /// The capacity of a member without a limit. Sums of it do not overflow.
 const CAPACITY_MAX: u64 = 1 << 60;
+/// The least that the queues to all peers get: one of them may take half, which is twice the appends that a shard has under way.
+const QUEUED_BYTES_MIN: u64 = 64 << 20;
 /// Most requests in one line.
 const WAITING_MAX: usize = 8_192;
 /// Memory of a key in a response, beside the key and its value.
@@ -121,6 +123,8 @@ enum BookingKind {
     Charged,
     /// See [`MemoryUse::Grant`].
     Granted,
+    /// See [`MemoryBudget::try_enqueue`].
+    Queued,
 }
 
 impl From<MemoryUse> for BookingKind {
@@ -149,6 +153,8 @@ struct Ledger {
     /// Of `used`: the large responses that other members are yet to send.
     granted: u64,
     background: u64,
+    /// Of `background`: what waits in the queues to peers.
+    queued: u64,
     refusals: u64,
     held: BTreeMap<LineId, u64>,
     /// Any keyspace that has more than the headroom, and its bytes.
@@ -207,13 +213,16 @@ impl Ledger {
 
     fn book(&mut self, line: LineId, kind: BookingKind, change: impl Fn(&mut u64)) {
         if line.account.1 == MemoryUse::Background {
+            if kind == BookingKind::Queued {
+                change(&mut self.queued);
+            }
             return change(&mut self.background);
         }
         change(&mut self.used);
         match kind {
             BookingKind::Charged => change(&mut self.charged),
             BookingKind::Granted if line.is_large => change(&mut self.granted),
-            BookingKind::Granted | BookingKind::Reserved => {}
+            BookingKind::Granted | BookingKind::Reserved | BookingKind::Queued => {}
         }
         let held = self.held.entry(line).or_default();
         change(held);
@@ -327,6 +336,27 @@ impl MemoryBudget {
             return Reservation::default();
         }
         self.change(|ledger| self.take(ledger, account.line(bytes), bytes, BookingKind::Charged))
+    }
+
+    /// Reserves bytes for the queue to a peer, which has `held` already. All queues share half of the limit, and one takes no more than
+    /// it leaves free, so peers that take nothing leave room for the others.
+    #[must_use]
+    pub fn try_enqueue(self: &Arc<Self>, held: u64, bytes: u64) -> Option<Reservation> {
+        if bytes <= UNCOUNTED_BYTES {
+            return Some(Reservation::default());
+        }
+        self.change(|ledger| {
+            let all = (ledger.limit.unwrap_or(u64::MAX) / 2).max(QUEUED_BYTES_MIN);
+            let fits = ledger.queued == 0 || held + bytes <= all.saturating_sub(ledger.queued);
+            fits.then(|| {
+                self.take(
+                    ledger,
+                    MemoryAccount::BACKGROUND.line(bytes),
+                    bytes,
+                    BookingKind::Queued,
+                )
+            })
+        })
     }
 
     /// Reserves bytes, if that needs no wait.

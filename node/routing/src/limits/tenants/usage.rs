@@ -15,6 +15,8 @@ const STREAM_WATCHES: usize = 12;
 /// A keyspace that has used up its share of the key index or the volume must free one part in so many. Otherwise its puts would be taken and
 /// refused in turns.
 const HYSTERESIS_PARTS: u64 = 16;
+/// A keyspace is never beyond its share while it has less than one part in so many of a space, and less than an even part.
+const SMALL_KEYSPACE_PARTS: u64 = 64;
 
 /// The counts are not ordered with each other: threads that race may exceed a share by a few.
 #[derive(Debug, Default)]
@@ -162,7 +164,7 @@ impl Tenants {
                     share
                 };
             // A full member refuses all puts itself. Other members may have room for its small keyspaces.
-            is_over && *bytes >= budget / groups
+            is_over && *bytes >= budget / groups.max(SMALL_KEYSPACE_PARTS)
         });
         *over_share = held.into_keys().collect();
         over.has_any.store(!over_share.is_empty(), Ordering::Relaxed);

@@ -121,7 +121,7 @@ impl TenantMap<'_> {
             let is_due = wall_seconds >= purge_at.saturating_add(if is_closed { 0 } else { CLOSE_PATIENCE_SECONDS });
             if is_due && (is_closed || self.silent_majority(id, silent).is_empty()) {
                 change.keyspace(self.state, id).state = KeyspaceState::Dropping;
-                self.order_erasure(id, wall_seconds, &mut change);
+                self.order_erasure(id, &mut change);
             }
         }
         change

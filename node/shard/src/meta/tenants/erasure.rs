@@ -111,11 +111,11 @@ impl<'a> TenantMap<'a> {
         }
     }
 
-    /// For a tenant that is purged now.
-    pub(super) fn order_erasure(self, id: KeyspaceId, wall_seconds: u64, change: &mut TenantChange) {
+    /// For a tenant that is purged now. It is due by any clock.
+    pub(super) fn order_erasure(self, id: KeyspaceId, change: &mut TenantChange) {
         let name = &self.state.keyspaces[&id].name;
         if !self.tenant(id).temporary && self.check_stays(name).is_ok() {
-            change.put_erasure(id, Some(&self.new_erasure(id, Some(name.clone()), wall_seconds)));
+            change.put_erasure(id, Some(&self.new_erasure(id, Some(name.clone()), 0)));
         }
     }
 

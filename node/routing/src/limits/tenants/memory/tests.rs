@@ -130,3 +130,21 @@ fn the_grants_of_all_keyspaces_leave_half_for_the_responses_to_other_members() {
     assert_eq!(budget.usage().used, 49 * MIB);
     assert!(grant(9).is_some());
 }
+
+#[test]
+fn the_queues_to_a_thousand_stuck_peers_share_one_bound_and_the_first_leave_room_for_others() {
+    let (budget, mut queued, mut lengths) = (budget(), Vec::new(), Vec::new());
+    for _ in 0..1_000 {
+        let before = queued.len();
+        queued.extend((0..).map_while(|held| budget.try_enqueue(held * MIB, MIB)));
+        lengths.push(queued.len() - before);
+    }
+    assert_eq!(lengths[..3], [32, 16, 8]);
+    assert_eq!(budget.usage().background, QUEUED_BYTES_MIN);
+    assert!(budget.try_enqueue(0, 0).is_some(), "votes and heartbeats pass");
+    queued.clear();
+    assert!(
+        budget.try_enqueue(0, 2 * QUEUED_BYTES_MIN).is_some(),
+        "so does a large turn that is alone"
+    );
+}
