@@ -25,9 +25,10 @@ const HASHED: &str = "hashed";
 /// A log keeps 5,000 entries, and is cut once 1,000 more can go.
 const ENTRIES_TO_CUT: usize = 6_200;
 const CONCURRENT_REQUESTS: usize = 200;
-/// From store format 4 on, a shard with 128 MiB of history saves its key index.
+/// From store format 4 on, a shard with enough history saves its key index.
 const SAVED_INDEX_FORMAT: u32 = 4;
-const MIB_TO_SAVE_INDEX: usize = 140;
+/// Up to store format 6 it needs 128 MiB, and from then on sixteen times as much.
+const MIB_TO_SAVE_INDEX: [usize; 2] = [140, 2_100];
 
 /// By the names in `formats.parts` of a member's status.
 type Formats = BTreeMap<String, u32>;
@@ -238,7 +239,7 @@ async fn record_volume(name: &str) {
     }
     let saves_index = name == CUT_LOG && record.formats["store"] >= SAVED_INDEX_FORMAT;
     if saves_index {
-        for _ in 0..MIB_TO_SAVE_INDEX {
+        for _ in 0..MIB_TO_SAVE_INDEX[usize::from(record.formats["store"] > 6)] {
             client.put("a/ballast", &"\0".repeat(1 << 20)).await.unwrap();
         }
     }

@@ -57,15 +57,21 @@ pub fn anonymous(pid: u32) -> Result<u64> {
     read_bytes(pid, "status", "RssAnon:")
 }
 
-/// Bytes that the files below a folder take on the disk. Files that vanish meanwhile do not count.
+/// Bytes that the files below a folder take on the disk. Files that vanish meanwhile do not count, and hard links count once.
 pub fn disk(folder: &Path) -> u64 {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    let bytes = entries.map(|entry| match entry.metadata() {
-        Ok(about) if about.is_dir() => disk(&entry.path()),
-        Ok(about) => about.blocks() * BLOCK_BYTES,
-        Err(_) => 0,
-    });
-    bytes.sum()
+    let mut blocks = BTreeMap::new();
+    add_blocks(folder, &mut blocks);
+    blocks.values().sum::<u64>() * BLOCK_BYTES
+}
+
+fn add_blocks(folder: &Path, by_inode: &mut BTreeMap<(u64, u64), u64>) {
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        match entry.metadata() {
+            Ok(about) if about.is_dir() => add_blocks(&entry.path(), by_inode),
+            Ok(about) => drop(by_inode.insert((about.dev(), about.ino()), about.blocks())),
+            Err(_) => {}
+        }
+    }
 }
 
 /// Reads a file about a process.
@@ -260,6 +266,9 @@ mod tests {
         }
         assert!(disk(folder.path()) >= 2 * disk(&inner));
         assert_eq!(disk(&inner.join("missing")), 0);
+        let before = disk(folder.path());
+        fs::hard_link(inner.join("other"), inner.join("link")).unwrap();
+        assert_eq!(disk(folder.path()), before);
     }
 
     #[test]

@@ -6,12 +6,16 @@ use std::time::Duration;
 const MIB: u64 = 1 << 20;
 /// Less garbage than this of one kind is left alone, and so is less than one part in so many of what is live.
 const GARBAGE_BYTES_MIN: u64 = 16 * MIB;
-const GARBAGE_PARTS: u64 = 16;
+const GARBAGE_PARTS: u64 = 32;
+/// The same for sled's file, all of which a start reads.
+const SLED_GARBAGE_PARTS: u64 = 64;
+/// The same for values that may lie apart.
+const UNORDERED_PARTS: u64 = 16;
 /// The same for values in sled, each of which a start reads, with the garbage around it.
 const INLINE_PARTS: u64 = 100;
 /// Garbage that is worth work on a volume that is short of space.
 const SHORT_BYTES_MIN: u64 = 2 * MIB;
-/// Free pages are kept for the next writes while the files take less than so many percent of what is live.
+/// Free pages are kept for the next writes while the files and a copy of sled's rows take less than so many percent of what is live.
 const RELEASE_PERCENT: u64 = 140;
 /// Times its rows that sled's file takes, however new it is.
 pub(super) const SLED_FACTOR: u64 = 2;
@@ -67,30 +71,31 @@ impl StoreFill {
         self.space.sled_rows + self.space.logged_values
     }
 
-    fn garbage_min(self) -> u64 {
+    fn garbage_min(self, parts: u64) -> u64 {
         if self.is_short {
             SHORT_BYTES_MIN
         } else {
-            GARBAGE_BYTES_MIN.max(self.live() / GARBAGE_PARTS)
+            GARBAGE_BYTES_MIN.max(self.live() / parts)
         }
     }
 
     /// Whether the files are out of proportion, so that work on them goes before the comfort of clients.
     pub(super) fn is_behind(self) -> bool {
-        self.is_short || 100 * (self.space.sled_file + self.space.value_file) >= RELEASE_PERCENT * self.live()
+        let at_a_copy = self.space.sled_file + SLED_FACTOR * self.space.sled_rows + self.space.value_file;
+        self.is_short || 100 * at_a_copy >= RELEASE_PERCENT * self.live()
     }
 
     /// Whether free pages should go back to the volume.
     pub(super) fn is_release_due(self) -> bool {
-        self.is_short || self.is_behind() && self.space.free_pages >= self.garbage_min()
+        self.is_short || self.is_behind() && self.space.free_pages >= self.garbage_min(GARBAGE_PARTS)
     }
 
     fn lacks_order(self) -> bool {
-        self.space.is_partly_ordered || self.space.unordered_values >= self.garbage_min()
+        self.space.is_partly_ordered || self.space.unordered_values >= self.garbage_min(UNORDERED_PARTS)
     }
 
     pub(super) fn due_cleaning(self) -> Option<CleaningScope> {
-        if self.space.sparse >= self.garbage_min() || self.space.rows_without_heads > 0 {
+        if self.space.sparse >= self.garbage_min(GARBAGE_PARTS) || self.space.rows_without_heads > 0 {
             return Some(CleaningScope::Everything);
         }
         let inline_max = GARBAGE_BYTES_MIN.max(self.live() / INLINE_PARTS);
@@ -108,7 +113,7 @@ impl StoreFill {
         // A store of small values is nearly all in sled, which takes three times its rows in the long run.
         let is_mostly_sled = !self.is_short && logged_values < sled_rows;
         let least = self
-            .garbage_min()
+            .garbage_min(SLED_GARBAGE_PARTS)
             .max(if is_mostly_sled { SLED_FACTOR * sled_rows } else { 0 });
         let is_as_tight = 4 * sled_file <= 5 * last.sled_file && 5 * sled_rows >= 4 * last.sled_rows;
         sled_file >= SLED_FACTOR * sled_rows + least && !is_as_tight
@@ -141,7 +146,7 @@ mod tests {
             (fill(15, 0, 0), false, "it is small"),
             (fill(300, 100, 0), false, "three times is sled's own way"),
             (fill(400, 100, 0), true, "four times is not"),
-            (fill(300, 100, 4_000), false, "beside these values it is little"),
+            (fill(260, 100, 4_000), false, "beside these values it is little"),
             (fill(300, 100, 1_000), true, "beside these it is not"),
             (short(fill(210, 100, 0)), true, "the volume is full"),
             (short(fill(200, 100, 0)), false, "it would give nothing back"),
@@ -202,9 +207,9 @@ mod tests {
             fill
         };
         for (fill, expected) in [
-            (with(199, 31, 0), None),
-            (with(199, 32, 0), Some(InlineValues)),
-            (with(200, 32, 0), Some(Everything)),
+            (with(99, 31, 0), None),
+            (with(99, 32, 0), Some(InlineValues)),
+            (with(100, 32, 0), Some(Everything)),
             (with(0, 0, 1), Some(Everything)),
             (short(with(2, 0, 0)), Some(Everything)),
             (short(with(0, 32, 0)), None),

@@ -1,4 +1,4 @@
-//! Saves the key index in the engine, so that a start need not read all values to build it.
+//! Saves the key index in the engine, so that a start need not scan the heads of all rows to build it.
 //!
 //! A saved index has the rows up to one revision. Rows never change, so only two things can make it wrong:
 //!
@@ -28,8 +28,10 @@ use althing_raft::ids::GroupId;
 use bytes::{BufMut, Bytes};
 use std::collections::BTreeMap;
 
-/// A start needs as long for a row as for so many bytes of its value. The same goes for a row that was deleted.
+/// A start needs as long for a row as for so many bytes that it reads. The same goes for a row that was deleted.
 const ROW_COST: u64 = 400;
+/// It reads about one part in so many of the rows' bytes: their heads, and the values that are still in sled.
+const READ_PARTS: u64 = 16;
 /// The index is saved again when the newer rows cost so many times its memory. A saved index is much smaller than that, unless
 /// its keys are long and have no common prefixes.
 const COST_PER_INDEX_BYTE: u64 = 2;
@@ -82,7 +84,7 @@ impl IndexSaving {
 
 /// What a scan of all rows of an index costs, in bytes.
 pub(super) fn scan_cost(index: &Index) -> u64 {
-    index.sums.bytes + index.sums.rows * ROW_COST
+    index.sums.bytes / READ_PARTS + index.sums.rows * ROW_COST
 }
 
 /// Describes a saved index.

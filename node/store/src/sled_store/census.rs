@@ -117,6 +117,18 @@ impl RowCensus {
         }
     }
 
+    /// Adds the census that a start has taken of other rows.
+    pub(super) fn merge(&mut self, other: Self) {
+        self.row_bytes += other.row_bytes;
+        self.inline_bytes += other.inline_bytes;
+        self.inline_starts.merge(other.inline_starts);
+        self.without_heads += other.without_heads;
+        self.order.new_bytes += other.order.new_bytes;
+        for (segment, bytes) in other.segments {
+            *self.segments.entry(segment).or_default() += bytes;
+        }
+    }
+
     pub(super) fn subtract(&mut self, row: RowSpace) {
         self.count(row, u64::saturating_sub);
     }

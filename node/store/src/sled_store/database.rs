@@ -116,8 +116,11 @@ fn try_open_sled(path: &Path, options: SledOptions) -> Result<sled::Db, StoreErr
 impl Database {
     /// Opens or creates it, with its own value log unless one is given.
     pub(super) fn open(path: &Path, options: SledOptions, values: Option<ValueLog>) -> Result<Self, StoreError> {
-        read_ahead(path);
-        let db = open_sled(path, options)?;
+        // sled's recovery computes meanwhile.
+        let db = std::thread::scope(|scope| {
+            scope.spawn(|| read_ahead(path));
+            open_sled(path, options)
+        })?;
         let waker = FailedWriteWaker::start(&db).map_err(io_error("start a thread for", path))?;
         let values = values.map_or_else(|| ValueLog::open(path), Ok)?;
         // sled has renamed its snapshot, and does not sync the directory. The value log may be new.

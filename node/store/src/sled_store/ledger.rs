@@ -14,13 +14,20 @@ use super::census::{RowCensus, RowSpace};
 use super::database::Database;
 use super::watchdog;
 use crate::error::StoreError;
-use std::sync::Arc;
+use crate::state::KeySpan;
+use bytes::Bytes;
+use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 pub(super) const LEDGER_KEY: &[u8] = b"l";
 
 /// A scan follows the leaves, and a read descends from the root. Reading one of so many rows visits the inner nodes too.
 const ROWS_PER_LOOKUP: u64 = 8;
+/// So many bytes are the same in sled's keys of one group.
+const GROUP_PREFIX_BYTES: usize = 1 + 8;
+/// With more, a start waits for the disk.
+const THREADS_MAX: usize = 4;
 
 /// The count and the hash of all other rows of a database.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -61,31 +68,102 @@ impl RowLedger {
     }
 }
 
+/// What one thread has found.
+#[derive(Default)]
+struct RowCount {
+    counted: RowLedger,
+    stored: Option<RowLedger>,
+    census: RowCensus,
+}
+
+impl RowCount {
+    fn and(mut self, other: Self) -> Self {
+        self.counted.rows = self.counted.rows.wrapping_add(other.counted.rows);
+        self.counted.sum = self.counted.sum.wrapping_add(other.counted.sum);
+        self.stored = self.stored.or(other.stored);
+        self.census.merge(other.census);
+        self
+    }
+}
+
+/// The first key of sled that no thread has taken yet; `None` after the last.
+type UncountedRows = Mutex<Option<Bytes>>;
+
 impl Database {
-    /// Counts all rows. Returns their ledger, the stored one, and their census.
-    fn count_rows(&self, progress: &AtomicU64) -> Result<(RowLedger, Option<RowLedger>, RowCensus), StoreError> {
-        let (mut counted, mut stored, mut census) = (RowLedger::default(), None, RowCensus::default());
-        let mut rows = self.call("scan", |db| Ok(db.iter()))?;
-        while let Some((at, row)) = self.call("scan", |_| rows.next().transpose())? {
-            progress.fetch_add(1, Ordering::Relaxed);
-            self.access_again(&at, SCANNED)?;
-            if counted.rows.is_multiple_of(ROWS_PER_LOOKUP) && self.row(&at)?.as_ref() != Some(&row) {
-                return Err(self.damaged("a row that only a scan finds", &at));
+    /// Takes the keys up to the end of the next group's rows.
+    fn take_group(&self, rest: &UncountedRows) -> Result<Option<KeySpan>, StoreError> {
+        let Some(start) = rest.lock().unwrap_or_else(PoisonError::into_inner).clone() else {
+            return Ok(None);
+        };
+        // Not under the lock: the search may never end.
+        let first = self.call("scan", |db| db.range(&start[..]..).next().transpose())?;
+        let end = first.and_then(|(at, _)| KeySpan::prefix(&at[..at.len().min(GROUP_PREFIX_BYTES)]).end);
+        let end = end.filter(|end| *end > start);
+        let mut rest = rest.lock().unwrap_or_else(PoisonError::into_inner);
+        if rest.as_ref() != Some(&start) {
+            // Another thread was faster.
+            return Ok(Some(KeySpan {
+                end: Some(start.clone()),
+                start,
+            }));
+        }
+        rest.clone_from(&end);
+        Ok(Some(KeySpan { start, end }))
+    }
+
+    /// Counts the rows of one group after the other, for as long as other threads leave some.
+    fn count_rows(&self, rest: &UncountedRows, progress: &AtomicU64) -> Result<RowCount, StoreError> {
+        let mut count = RowCount::default();
+        while let Some(span) = self.take_group(rest)? {
+            if span.is_empty() {
+                continue;
             }
-            if at == LEDGER_KEY {
-                stored = RowLedger::decode(&row);
-            } else {
-                counted.add(&at, &row);
-                census.add(RowSpace::of(&at, &row));
+            let end = span.end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+            let mut rows = self.call("scan", |db| {
+                Ok(db.range::<&[u8], _>((Bound::Included(&span.start[..]), end)))
+            })?;
+            while let Some((at, row)) = self.call("scan", |_| rows.next().transpose())? {
+                progress.fetch_add(1, Ordering::Relaxed);
+                self.access_again(&at, SCANNED)?;
+                if count.counted.rows.is_multiple_of(ROWS_PER_LOOKUP) && self.row(&at)?.as_ref() != Some(&row) {
+                    return Err(self.damaged("a row that only a scan finds", &at));
+                }
+                if at == LEDGER_KEY {
+                    count.stored = RowLedger::decode(&row);
+                } else {
+                    count.counted.add(&at, &row);
+                    count.census.add(RowSpace::of(&at, &row));
+                }
             }
         }
-        Ok((counted, stored, census))
+        Ok(count)
+    }
+
+    fn count_all_rows(self: &Arc<Self>) -> Result<RowCount, StoreError> {
+        let rest = Arc::new(Mutex::new(Some(Bytes::new())));
+        let count = || {
+            let (database, rest) = (Arc::clone(self), Arc::clone(&rest));
+            watchdog::run(&self.path, move |progress| database.count_rows(&rest, progress))
+        };
+        let threads = std::thread::available_parallelism()
+            .map_or(1, usize::from)
+            .min(THREADS_MAX);
+        std::thread::scope(|scope| {
+            let others = Vec::from_iter((1..threads).map(|_| scope.spawn(count)));
+            others.into_iter().try_fold(count()?, |all, other| {
+                let counted = other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+                Ok(all.and(counted?))
+            })
+        })
     }
 
     /// Compares all rows with the ledger. A database that is new or of an earlier format gets its first one, durably.
     pub(super) fn balance(self: &Arc<Self>, has_ledger: bool) -> Result<(), StoreError> {
-        let database = Arc::clone(self);
-        let (counted, stored, census) = watchdog::run(&self.path, move |progress| database.count_rows(progress))?;
+        let RowCount {
+            counted,
+            stored,
+            census,
+        } = self.count_all_rows()?;
         if !has_ledger {
             self.call("write", |db| db.insert(LEDGER_KEY, counted.encode()))?;
             self.flush()?;

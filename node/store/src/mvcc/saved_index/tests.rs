@@ -49,8 +49,8 @@ fn an_index_is_saved_when_a_scan_takes_long_and_again_when_enough_is_newer() {
         sources: BTreeMap::new(),
     };
     for (rows, bytes, newer_cost, is_due) in [
-        (10_000, 100 * MIB, None, false),
-        (10_000, 200 * MIB, None, true),
+        (100_000, 600 * MIB, None, false),
+        (200_000, 1_200 * MIB, None, true),
         (400_000, 20 * MIB, None, true),
         (10_000, 200 * MIB, Some(100 * MIB), false),
         (10_000, 200 * MIB, Some(130 * MIB), true),
