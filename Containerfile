@@ -2,7 +2,7 @@
 # `cargo xtask dist` and `cargo xtask images` make the same images without a builder.
 
 # As in rust-toolchain.toml; a test compares the two.
-ARG RUST=1.95.0
+ARG RUST=1.100.1
 
 FROM docker.io/library/rust:${RUST}-alpine AS build
 # For the C code in ring and mimalloc.

@@ -40,7 +40,7 @@ jobs:
           cache: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 26
       - uses: actions/cache@v4
         with:
           path: |

@@ -1,12 +1,12 @@
 // node check.mjs LIBRARY FOLDER: lets TypeScript's compiler compare each dashboard in FOLDER with the types of Grafana's schema. LIBRARY
 // is where the packages of `library` are installed.
 
-import { readdirSync, readFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
+import { spawnSync } from 'node:child_process';
+import { mkdtempDisposableSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 
 const [library, folder] = process.argv.slice(2).map(path => resolve(path));
-const ts = createRequire(`${library}/`)('typescript');
 
 const KINDS = ['timeseries', 'stat', 'table', 'heatmap'];
 const TYPES = `
@@ -42,14 +42,14 @@ for (const file of readdirSync(folder)) {
   }
 }
 
-// As if it lay beside the packages, so that it finds them.
-const source = join(library, 'dashboards.ts');
-const options = { strict: true, skipLibCheck: true, types: [], lib: ['lib.es2020.d.ts'], moduleResolution: ts.ModuleResolutionKind.Bundler };
-const host = ts.createCompilerHost(options);
-const { readFile } = host;
-host.readFile = path => (path === source ? lines.map(({ text }) => text).join('\n') : readFile(path));
-for (const { file, start, messageText } of ts.getPreEmitDiagnostics(ts.createProgram([source], options, host))) {
-  const place = lines[file?.getLineAndCharacterOfPosition(start).line]?.place;
-  console.error(`${place}: ${ts.flattenDiagnosticMessageText(messageText, '\n')}`);
+// The source lies beside the packages, so that it finds them.
+using scratch = mkdtempDisposableSync(join(tmpdir(), 'althing-schema-'));
+symlinkSync(join(library, 'node_modules'), join(scratch.path, 'node_modules'));
+writeFileSync(join(scratch.path, 'dashboards.ts'), lines.map(({ text }) => text).join('\n'));
+const options = ['--noEmit', '--strict', '--skipLibCheck', '--lib', 'es2020', '--module', 'preserve', '--pretty', 'false'];
+const tsc = spawnSync(join(library, 'node_modules/.bin/tsc'), [...options, 'dashboards.ts'], { cwd: scratch.path, encoding: 'utf8' });
+if (tsc.status !== 0) {
+  const printed = tsc.error?.message ?? tsc.stdout + tsc.stderr;
+  console.error(printed.replaceAll(/^dashboards\.ts\((\d+),\d+\): error TS\d+/gm, (_, line) => lines[line - 1].place));
   process.exitCode = 1;
 }

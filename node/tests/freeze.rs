@@ -33,7 +33,7 @@ async fn writers_at_all_members_stop_at_a_freeze_and_go_on_after_the_thaw_and_re
     // Each writes to both shards at once.
     let writers = futures::future::join_all(nodes.iter().map(async |node| {
         let mut kv = KvClient::new(channel(node, 2379, "blue").await);
-        for number in 0.. {
+        for number in 0..u32::MAX {
             let put = |shard| requests::put(&format!("{shard}/{}", node.name), &number.to_string());
             let txn = TxnRequest {
                 success: vec![put("a"), put("z")],

@@ -1,6 +1,6 @@
 module althing.dev/e2e/cluster/collector
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/open-telemetry/opentelemetry-collector-contrib/processor/transformprocessor v1.6.0

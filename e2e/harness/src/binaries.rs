@@ -376,7 +376,7 @@ impl Family {
         let mut child = command.spawn().map_err(|source| Error::Start {
             program: "go".to_owned(),
             source,
-            hint: "install Go 1.21 or newer (it fetches the exact version that go.mod asks for)",
+            hint: "install Go 1.27 or newer",
         })?;
         let stderr = child.stderr.take().expect("invariant: stderr was piped above");
         let printed = follow(&step, stderr);

@@ -176,12 +176,12 @@ pub fn finish(command: &Command, output: Output) -> Result<String> {
 pub fn start_error(command: &Command, source: std::io::Error) -> Error {
     let program = command.get_program().to_string_lossy().into_owned();
     let hint = match program.as_str() {
-        "go" => "install Go 1.21 or newer (it fetches the exact version that go.mod asks for)",
+        "go" => "install Go 1.27 or newer",
         "rustup" => "install rustup from https://rustup.rs",
         "nsenter" | "setpriv" | "unshare" => "install util-linux",
         "ip" | "bridge" => "install iproute2",
         "curl" => "install curl",
-        "node" | "npm" => "install Node.js 20 or newer",
+        "node" | "npm" => "install Node.js 26 or newer",
         "perf" => "install perf (Debian: linux-perf)",
         "valgrind" => "install valgrind",
         _ => "run `cargo xtask setup`",

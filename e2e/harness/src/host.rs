@@ -83,13 +83,13 @@ struct Toolchain {
 const TOOLCHAINS: [Toolchain; 2] = [
     Toolchain {
         binaries: &["go"],
-        conda_package: "go-nocgo=1.26",
-        requirement: "Go 1.21 or newer",
+        conda_package: "go-nocgo=1.27",
+        requirement: "Go 1.27 or newer",
     },
     Toolchain {
         binaries: &["node", "npm"],
-        conda_package: "nodejs=22",
-        requirement: "Node.js 20.19 or newer",
+        conda_package: "nodejs=26",
+        requirement: "Node.js 26 or newer",
     },
 ];
 

@@ -37,6 +37,7 @@ pub fn direct() -> ClientBuilder {
 
 /// Makes ring the process's provider of cryptography, unless it has one. For libraries that build their own clients.
 #[cfg(feature = "tls")]
+#[expect(deprecated, reason = "ring is the one provider; it has no post-quantum key exchange")]
 pub fn install_crypto_provider() {
     // The only error is that there is one already.
     drop(rustls::crypto::ring::default_provider().install_default());

@@ -1,16 +1,16 @@
 //! Gives memory that mimalloc keeps back to the kernel. The crate `mimalloc` has no safe functions for that.
 
-use libmimalloc_sys::mi_option_t;
+use libmimalloc_sys::mi_option_arena_max_object_size;
 
-/// `mi_option_arena_max_object_size` of `mimalloc.h`, in KiB. The bindings have no name for it; the test below shows its effect.
-const ARENA_MAX_OBJECT_SIZE: mi_option_t = 45;
+/// Of the largest block that mimalloc keeps for later.
+const KEPT_BLOCK_KIB_MAX: std::ffi::c_long = 8 << 10;
 
 /// Has blocks above 8 MiB go back at once. mimalloc keeps others for a second, which no budget of a member counts.
 /// To be called before the process has a second thread.
 #[expect(unsafe_code, reason = "a call of C")]
 pub fn configure() {
     // SAFETY: it takes no pointer, and stores one integer in a static table, whose bounds it checks.
-    unsafe { libmimalloc_sys::mi_option_set(ARENA_MAX_OBJECT_SIZE, 8 << 10) }
+    unsafe { libmimalloc_sys::mi_option_set(mi_option_arena_max_object_size, KEPT_BLOCK_KIB_MAX) }
 }
 
 /// Returns the freed pages of all threads now, instead of after a second.

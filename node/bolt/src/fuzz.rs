@@ -14,7 +14,7 @@ const SUMMED_BYTES: usize = 56;
 #[must_use]
 pub fn database(input: &[u8]) -> bool {
     let mut file = input.to_vec();
-    for page in file.chunks_exact_mut(PAGE_BYTES).take(2) {
+    for page in file.as_chunks_mut::<PAGE_BYTES>().0.iter_mut().take(2) {
         let (fields, rest) = page[PAGE_HEAD_BYTES..].split_at_mut(SUMMED_BYTES);
         rest[..8].copy_from_slice(&checksum(fields).to_le_bytes());
     }

@@ -333,7 +333,7 @@ fn p22_a_grant_that_was_long_under_way_is_worth_what_is_left_of_it() {
     for request in requests {
         net.step(request.to, Input::Message(request.clone()));
     }
-    let mut grants: Vec<_> = net.mail.drain(..).collect();
+    let mut grants = std::mem::take(&mut net.mail);
     grants.retain(|message| matches!(message.body, Body::LeaseGrant { .. }));
     net.now = asked.after(LEASE * 3 / 4);
     for grant in grants {

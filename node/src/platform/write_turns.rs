@@ -54,7 +54,7 @@ impl WriteTurns {
     fn next_turn_times(&self) -> u32 {
         let yields = self
             .yielding_turns_left
-            .fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
+            .try_update(Relaxed, Relaxed, |left| left.checked_sub(1));
         if yields.is_ok() {
             YIELDING_TURN_TIMES
         } else {

@@ -115,7 +115,7 @@ impl<T: Send + 'static> ApplyPool<T> {
 
     /// A group whose batch is applied. With `waits`, `None` means that none is left.
     pub(super) fn next_ended(&mut self, waits: bool) -> Option<(GroupId, T)> {
-        let ended = Some(&self.ended).filter(|_| !self.running.is_empty())?;
+        let ended = (!self.running.is_empty()).then_some(&self.ended)?;
         let (group, result) = if waits {
             ended.recv().ok()
         } else {

@@ -331,13 +331,14 @@ async fn search_in_one_crowd(scale: Scale, seeds: &[u64], tally: &mut Tally) {
     create_as(&cluster.nodes, "neighbour", &replicated(3)).await;
     let mut draw = Draw(Random(!(seeds[0] / RUNS_PER_CROWD)));
     let mut crowd = Crowd::draw(&cluster.nodes, &mut draw, scale.of(8, CROWD_MAX)).await;
-    let mut peak: Option<Memory> = None;
+    let (mut peak, mut counted_max) = (None::<Memory>, 0);
     for &seed in seeds {
         let nodes = &cluster.nodes;
         let neighbours = async {
             for node in nodes.iter().cycle() {
                 neighbour(node, 100).await;
                 let look = node.admin().memory().await.unwrap();
+                counted_max = counted_and_anonymous(&look).0.max(counted_max);
                 let looks = peak.take().into_iter().chain([look]);
                 peak = looks.max_by_key(|memory| counted_and_anonymous(memory).1);
                 tokio::time::sleep(Duration::from_millis(50)).await;
@@ -368,9 +369,10 @@ async fn search_in_one_crowd(scale: Scale, seeds: &[u64], tally: &mut Tally) {
     let peak = peak.unwrap();
     let (counted, anonymous) = counted_and_anonymous(&peak);
     println!(
-        "at the peak of {} MiB of anonymous memory, the parts count {} %: {:?}",
+        "at the peak of {} MiB of anonymous memory, the parts count {} %, and at their own {} %: {:?}",
         anonymous >> 20,
         100 * counted / anonymous,
+        100 * counted_max / anonymous,
         peak.parts
     );
 }

@@ -87,7 +87,7 @@ impl Neighbours {
     async fn beside<T>(&self, what: &str, flood: impl Future<Output = T>) -> T {
         let (nodes, mut took) = (&self.cluster.nodes, Vec::new());
         let quiet = async {
-            for turn in 0.. {
+            for turn in 0..usize::MAX {
                 let name = tenant(turn % self.quiet);
                 let done = use_quietly(&nodes[turn % nodes.len()], &name).await;
                 took.push(done.unwrap_or_else(|status| panic!("{name} beside {what}: {status}")));

@@ -129,6 +129,7 @@ pub(crate) struct Client(ClientConfig);
 
 impl Client {
     /// Trusts these authorities, and shows this certificate.
+    #[expect(deprecated, reason = "ring is the one provider; it has no post-quantum key exchange")]
     pub(crate) fn new(trusted: &[&Authority], own: Option<&Identity>) -> Self {
         let mut roots = RootCertStore::empty();
         for authority in trusted {
@@ -150,6 +151,7 @@ impl Client {
     }
 
     /// Shows the certificate of `shown`, and signs with the key of `signer`.
+    #[expect(deprecated, reason = "ring is the one provider; it has no post-quantum key exchange")]
     pub(crate) fn with_key_of(
         trusted: &Authority,
         shown: &Identity,

@@ -10,6 +10,7 @@ use std::sync::Arc;
 ///
 /// # Errors
 /// Says which of them cannot be used.
+#[expect(deprecated, reason = "ring is the one provider; it has no post-quantum key exchange")]
 pub fn client_config(
     cas: Vec<CertificateDer<'static>>,
     host: Option<&str>,

@@ -9,6 +9,7 @@ use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 use std::sync::LazyLock;
 
 /// Those of ring, followed by the slower ones that it lacks.
+#[expect(deprecated, reason = "ring is the one provider; it has no post-quantum key exchange")]
 pub(crate) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
     let ring = crypto::ring::default_provider().signature_verification_algorithms;
     let (mut all, mut mapping) = (ring.all.to_vec(), ring.mapping.to_vec());

@@ -8,7 +8,7 @@ use althing_tls::client_config;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair, date_time_ymd,
 };
-use rustls::crypto::ring::default_provider;
+use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConnection, Connection, Error, ServerConfig, ServerConnection, SupportedProtocolVersion};
@@ -40,8 +40,9 @@ impl TestServer {
         Self { certificate, key }
     }
 
+    #[expect(deprecated, reason = "ring is the one provider; it has no post-quantum key exchange")]
     fn accept(&self, version: &'static SupportedProtocolVersion) -> Connection {
-        let provider = Arc::new(default_provider());
+        let provider = Arc::new(ring::default_provider());
         let key = PrivateKeyDer::Pkcs8(self.key.serialize_der().into());
         let key = provider.key_provider.load_private_key(key).unwrap();
         // Unlike `with_single_cert`, this takes a key that is not the certificate's.

@@ -9,7 +9,7 @@ use althing_admin::client::AdminConnector;
 use axum::serve::Listener;
 use k8s_openapi::ByteString;
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
-use rustls::crypto::ring::default_provider;
+use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
@@ -119,8 +119,9 @@ impl Port {
 }
 
 /// Accepts callers that have a certificate of a known authority.
+#[expect(deprecated, reason = "ring is the one provider; it has no post-quantum key exchange")]
 fn acceptor(files: &Files) -> TlsAcceptor {
-    let provider = Arc::new(default_provider());
+    let provider = Arc::new(ring::default_provider());
     let mut known = RootCertStore::empty();
     for authority in authorities(files) {
         known.add(authority).unwrap();

@@ -51,6 +51,7 @@ pub struct Client {
 
 impl Client {
     /// Makes a client of the server at this address. The certificate in the file `authority` has signed the server's.
+    #[expect(deprecated, reason = "ring is the one provider; it has no post-quantum key exchange")]
     pub fn new(address: SocketAddr, authority: &Path) -> Answer<Self> {
         let mut roots = RootCertStore::empty();
         let authority = CertificateDer::from_pem_file(authority).map_err(with_causes)?;

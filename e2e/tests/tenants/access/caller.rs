@@ -53,6 +53,7 @@ impl Caller {
         Self { tls: None }
     }
 
+    #[expect(deprecated, reason = "ring is the one provider; it has no post-quantum key exchange")]
     pub(super) fn with_tls(authority: &str, pair: Option<&KeyPair>) -> Self {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates(authority));

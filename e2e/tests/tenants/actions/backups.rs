@@ -1,6 +1,6 @@
 //! Backups, and orders to roll back.
 
-use rand::Rng;
+use rand::RngExt;
 use serde_json::{Value, json};
 
 use super::{AT_REVISION, CANCELLED_EARLY, CANCELLED_LATE, REFUSED, ROLLED_BACK, UNDONE, follower};

@@ -1,6 +1,6 @@
 //! Tenants come and go.
 
-use rand::Rng;
+use rand::RngExt;
 use serde_json::json;
 
 use crate::bed::CLUSTER_NAME;

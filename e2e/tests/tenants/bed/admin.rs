@@ -16,6 +16,7 @@ use super::api::secret_entry;
 /// As that of a pod's probes.
 const LIMIT: Duration = Duration::from_secs(2);
 
+#[expect(deprecated, reason = "ring is the one provider; it has no post-quantum key exchange")]
 pub(super) fn tls_settings(members_secret: &Value) -> Arc<ClientConfig> {
     let entry = |key: &str| secret_entry(members_secret, key).expect(key).into_bytes();
     let certificates = |key| {

@@ -35,7 +35,11 @@ fn choose(server: &Uri, proxy: &str, excluded: &str) -> Option<Uri> {
     let excluded = format!("{excluded},localhost,127.0.0.0/8,::1")
         .replace("*.", ".")
         .replace(&port, ",");
-    Matcher::builder().https(proxy).no(excluded).build().intercept(server)?;
+    Matcher::builder()
+        .https(proxy)
+        .no(excluded)
+        .build_lossy()
+        .intercept(server)?;
     let scheme = if proxy.contains("://") { "" } else { "http://" };
     format!("{scheme}{proxy}").parse().ok()
 }

@@ -12,7 +12,6 @@ pub struct HostResolver;
 
 impl HostResolver {
     /// The addresses of a host, with port 0.
-    #[must_use]
     pub fn lookup(host: &str) -> Resolving {
         let address = format!("{host}:0");
         Box::pin(async move {

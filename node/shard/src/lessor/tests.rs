@@ -55,7 +55,7 @@ fn extent(keys: usize, shard: u8) -> Extent {
     let elsewhere = Span { start, end: None };
     Extent {
         keys,
-        elsewhere: Some(elsewhere).filter(|_| shard > 0).into_iter().collect(),
+        elsewhere: (shard > 0).then_some(elsewhere).into_iter().collect(),
     }
 }
 

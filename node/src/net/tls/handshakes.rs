@@ -190,6 +190,7 @@ fn identity(contents: &Contents, own: &CertificateFiles) -> Result<Arc<SingleCer
     })
 }
 
+#[expect(deprecated, reason = "ring is the one provider; it has no post-quantum key exchange")]
 fn provider(settings: &TlsSettings) -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
     let chosen = &settings.cipher_suites;

@@ -106,7 +106,7 @@ impl Head {
 pub(crate) struct History {
     pub(crate) head: Head,
     /// A single one takes no allocation: once history is compacted, most keys have no other.
-    pub(crate) changes: SmallVec<[Change; 1]>,
+    pub(crate) changes: SmallVec<Change, 1>,
 }
 
 impl History {
@@ -126,7 +126,7 @@ impl History {
         if other.newest() >= newest {
             self.head = other.head;
         }
-        self.changes.extend_from_slice(&other.changes);
+        self.changes.extend(&other.changes);
         if other.changes.first().is_some_and(|first| first.main < newest) {
             self.changes.sort_by_key(|change| change.main);
         }
@@ -325,7 +325,7 @@ impl Index {
     pub(crate) fn extend(&mut self, key: &[u8], head: Head, changes: &[Change]) {
         self.add(key, changes, |history| {
             history.head = head;
-            history.changes.extend_from_slice(changes);
+            history.changes.extend(changes);
         });
     }
 
