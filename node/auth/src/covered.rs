@@ -155,7 +155,7 @@ mod tests {
 
     /// One key of each stretch between two limits that the strategies above can draw.
     fn every_key() -> Vec<Bytes> {
-        let letters = [b'a', b'b', b'c'];
+        let letters = *b"abc";
         let mut keys = vec![Bytes::from_static(b"\xff")];
         for first in letters {
             let mut add = |key: Vec<u8>| {
