@@ -223,8 +223,11 @@ fn measure(args: &Args) -> Result<()> {
         println!("{}", base.keep().display());
         return Ok(());
     }
-    let program = std::env::current_exe()?.with_file_name("../althing-node");
-    let program = program.canonicalize()?;
+    let own = std::env::current_exe()?;
+    let mut above = own.ancestors().map(|folder| folder.join("althing-node"));
+    let program = above
+        .find(|path| path.is_file())
+        .ok_or("build althing-node with the same profile")?;
     let addresses = Addresses::standard(reserve_host()?);
     let mut worst = Duration::ZERO;
     for number in 1..=args.starts {

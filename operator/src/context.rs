@@ -179,7 +179,7 @@ fn backoff(failures: u32) -> Duration {
         .with_min_delay(FIRST_RETRY)
         .with_max_delay(LONGEST_RETRY);
     waits
-        .with_max_times(failures as usize)
+        .with_max_times(failures.min(u32::BITS) as usize)
         .build()
         .last()
         .unwrap_or(FIRST_RETRY)

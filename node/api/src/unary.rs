@@ -515,7 +515,7 @@ mod tests {
     fn timeouts_are_read_as_the_protocol_writes_them() {
         let of = |text: &str| {
             let mut headers = HeaderMap::new();
-            headers.insert(&TIMEOUT, text.parse().unwrap());
+            headers.insert(&TIMEOUT, HeaderValue::from_bytes(text.as_bytes()).unwrap());
             timeout(&headers)
         };
         let seconds = |seconds| Some(Duration::from_secs(seconds));

@@ -633,8 +633,9 @@ fn a_deleted_tenant_comes_back_by_its_uid_until_it_is_purged() {
     harness.ok(&["purge", "t", uid, "--namespace", "default"]);
     harness.comes_to_print(&get, "keyspace blue serves");
     harness.refuses(&read, "there is no key");
-    harness.refuses(&["purge", "t", uid], "has no tenant");
     harness.comes_to_print(&["tenants", "t"], "Erased at");
+    assert!(harness.ok(&["purge", "t", uid]).contains("purged already: Erased at"));
+    harness.refuses(&["purge", "t", &format!("{uid}0")], "has no tenant");
 }
 
 #[test]

@@ -55,7 +55,10 @@ pub(super) fn add_schema(facts: &mut Facts, path: &str, schema: &Value, document
             add_schema(facts, &format!("{path}{suffix}"), inner, document);
         }
     }
-    for (number, variant) in items(&schema["oneOf"]).chain(items(&schema["anyOf"])).enumerate() {
+    let mut variants = Vec::from_iter(items(&schema["oneOf"]).chain(items(&schema["anyOf"])));
+    // Generators differ in where they put it.
+    variants.sort_by_key(|variant| variant["type"] != "null");
+    for (number, variant) in variants.into_iter().enumerate() {
         add_schema(facts, &format!("{path}|{number}"), variant, document);
     }
 }

@@ -94,7 +94,10 @@ pub(super) fn s3(bucket: &str, variables: &Variables) -> Result<Arc<dyn ObjectSt
 
 pub(super) fn gcs(bucket: &str, variables: &Variables) -> Result<Arc<dyn ObjectStore>, String> {
     let options = client_options(&system_cas(), variables.allows_http("GOOGLE_")?)?;
-    let mut builder = GoogleCloudStorageBuilder::new().with_client_options(options);
+    // Servers that imitate GCS may lack its batch endpoint.
+    let mut builder = GoogleCloudStorageBuilder::new()
+        .with_client_options(options)
+        .with_disable_bulk_delete(true);
     for (key, value) in variables.settings("GOOGLE_")? {
         builder = builder.with_config(key, value);
     }

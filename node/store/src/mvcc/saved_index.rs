@@ -84,7 +84,8 @@ impl IndexSaving {
 
 /// What a scan of all rows of an index costs, in bytes.
 pub(super) fn scan_cost(index: &Index) -> u64 {
-    index.sums.bytes / READ_PARTS + index.sums.rows * ROW_COST
+    // A key is read, and then copied into the index.
+    index.sums.bytes / READ_PARTS + index.sums.rows * ROW_COST + 2 * index.sums.key_bytes
 }
 
 /// Describes a saved index.

@@ -62,11 +62,7 @@ fn checkout_of(exe: &Path) -> Option<(PathBuf, String)> {
 
 /// The profile of a program's folder. Pure.
 fn profile_of(exe: &Path) -> String {
-    let folder = exe
-        .parent()
-        .filter(|dir| !dir.ends_with("deps"))
-        .or_else(|| exe.parent().and_then(Path::parent));
-    match folder.and_then(Path::file_name).and_then(|name| name.to_str()) {
+    match exe.parent().and_then(Path::file_name).and_then(|name| name.to_str()) {
         None | Some("debug") => "dev".to_owned(),
         Some(profile) => profile.to_owned(),
     }
@@ -132,7 +128,6 @@ mod tests {
     fn the_profile_is_the_one_this_program_was_built_with() {
         for (exe, profile) in [
             ("/t/debug/althing", "dev"),
-            ("/t/debug/deps/local-0123", "dev"),
             ("/t/release/althing", "release"),
             ("/t/x86_64-unknown-linux-musl/image/althing", "image"),
         ] {

@@ -26,7 +26,7 @@ pub(crate) struct Sums {
     /// Number of keys in the index, deleted ones too.
     pub(crate) keys: u64,
     /// Bytes of these keys.
-    key_bytes: u64,
+    pub(crate) key_bytes: u64,
 }
 
 impl Sums {
