@@ -26,10 +26,12 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 /// How often it has sled's segments cleaned. A file that grows with its data gains nothing from that, and pays each time.
 const CLEANING_INTERVAL: Duration = Duration::from_secs(60);
-/// After a copy that a member made by itself, so many times as long as it took none is made, and no less than
-/// `REST_MIN`.
+/// The same for a file that is worth a copy.
+const LOOSE_CLEANING_INTERVAL: Duration = Duration::from_secs(10);
+/// After a copy that a member made by itself, so many times as long as it took none is made, within these bounds.
 const REST_TIMES: u32 = 5;
 const REST_MIN: Duration = Duration::from_secs(20);
+const REST_MAX: Duration = Duration::from_secs(120);
 /// After so long, a pass for order lets other work have its turn.
 const ORDER_TURN: Duration = Duration::from_secs(15);
 /// Steps of a cleaning after which the pages that it has freed go back to a volume that is short of space.
@@ -359,7 +361,11 @@ impl Defragmenter {
 
     /// Does what is due, for as long as the node runs.
     pub(crate) async fn keep_in_proportion(self: Arc<Self>) {
-        tokio::join!(self.release_when_due(), self.clean_when_due());
+        tokio::join!(
+            self.release_when_due(),
+            self.clean_segments_when_due(),
+            self.clean_when_due()
+        );
     }
 
     /// Beside all other work, which may take minutes: it needs no room, and a full volume waits for it.
@@ -382,11 +388,30 @@ impl Defragmenter {
         }
     }
 
+    /// Also beside the other work: sled's file would grow for as long as a copy or a pass over a large store takes.
+    async fn clean_segments_when_due(self: &Arc<Self>) {
+        let mut cleaned = self.age();
+        loop {
+            tokio::time::sleep(LOOK_INTERVAL).await;
+            let is_loose = self.fill.lock().is_some_and(StoreFill::is_sled_loose);
+            let interval = if is_loose {
+                LOOSE_CLEANING_INTERVAL
+            } else {
+                CLEANING_INTERVAL
+            };
+            if let Some(engine) = self.engine().filter(|_| self.age() >= cleaned + interval) {
+                let this = Arc::clone(self);
+                // `apart` says why if it did not come to its end.
+                let _ = apart(move || this.clean_segments(&engine)).await;
+                cleaned = self.age();
+            }
+        }
+    }
+
     async fn clean_when_due(self: &Arc<Self>) {
         let now = || self.clock.instant();
-        let rest = |started: Instant| now() + (now().duration_since(started) * REST_TIMES).max(REST_MIN);
+        let rest = |started: Instant| now() + (now().duration_since(started) * REST_TIMES).clamp(REST_MIN, REST_MAX);
         let (mut next_copy, mut next_pass, mut last_copy) = (now(), now(), SpaceUse::default());
-        let mut cleaned = now();
         loop {
             tokio::time::sleep(LOOK_INTERVAL).await;
             let Some(engine) = self.engine() else { continue };
@@ -400,10 +425,6 @@ impl Defragmenter {
                     last_copy = self.fill(&engine).map_or(last_copy, |fill| fill.space);
                 }
                 next_copy = rest(started);
-            } else if started >= cleaned + CLEANING_INTERVAL {
-                // `apart` says why if it did not come to its end.
-                let _ = apart(move || this.clean_segments(&engine)).await;
-                cleaned = now();
             } else if let Some((scope, pace)) = self.due_pass(fill).filter(|_| started >= next_pass) {
                 let changed = apart(move || this.clean_values(&engine, scope, pace)).await;
                 if let Ok(Err(error)) = &changed {

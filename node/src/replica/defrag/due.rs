@@ -102,8 +102,8 @@ impl StoreFill {
         (self.space.inline_values >= inline_max && !self.is_short).then_some(CleaningScope::InlineValues)
     }
 
-    /// Whether sled's rows should be copied. It would give little back if they are much as after the `last` copy.
-    pub(super) fn is_copy_due(self, last: SpaceUse) -> bool {
+    /// Whether the garbage in sled's file is worth a copy.
+    pub(super) fn is_sled_loose(self) -> bool {
         let SpaceUse {
             sled_file,
             sled_rows,
@@ -115,8 +115,14 @@ impl StoreFill {
         let least = self
             .garbage_min(SLED_GARBAGE_PARTS)
             .max(if is_mostly_sled { SLED_FACTOR * sled_rows } else { 0 });
-        let is_as_tight = 4 * sled_file <= 5 * last.sled_file && 5 * sled_rows >= 4 * last.sled_rows;
-        sled_file >= SLED_FACTOR * sled_rows + least && !is_as_tight
+        sled_file >= SLED_FACTOR * sled_rows + least
+    }
+
+    /// Whether sled's rows should be copied. It would give little back if they are much as after the `last` copy.
+    pub(super) fn is_copy_due(self, last: SpaceUse) -> bool {
+        let is_as_tight =
+            4 * self.space.sled_file <= 5 * last.sled_file && 5 * self.space.sled_rows >= 4 * last.sled_rows;
+        self.is_sled_loose() && !is_as_tight
     }
 }
 
