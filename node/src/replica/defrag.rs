@@ -26,7 +26,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 /// How often it has sled's segments cleaned. A file that grows with its data gains nothing from that, and pays each time.
 const CLEANING_INTERVAL: Duration = Duration::from_secs(60);
-/// The same for a file that is worth a copy.
+/// The same for a file that is much larger than a new one.
 const LOOSE_CLEANING_INTERVAL: Duration = Duration::from_secs(10);
 /// After a copy that a member made by itself, so many times as long as it took none is made, within these bounds.
 const REST_TIMES: u32 = 5;

@@ -19,6 +19,8 @@ const SHORT_BYTES_MIN: u64 = 2 * MIB;
 const RELEASE_PERCENT: u64 = 140;
 /// Times its rows that sled's file takes, however new it is.
 pub(super) const SLED_FACTOR: u64 = 2;
+/// The most that it takes in the long run, with its segments cleaned. Below that, a copy takes more room than it gives back.
+const CLEANED_SLED_FACTOR: u64 = 3;
 
 /// A member is calm once it has written less than so many bytes of values in each of its looks for `CALM_AFTER`.
 const CALM_BYTES_MAX: u64 = 2 * MIB;
@@ -102,27 +104,33 @@ impl StoreFill {
         (self.space.inline_values >= inline_max && !self.is_short).then_some(CleaningScope::InlineValues)
     }
 
-    /// Whether the garbage in sled's file is worth a copy.
+    fn sled_exceeds(self, times_rows: u64) -> bool {
+        self.space.sled_file >= times_rows * self.space.sled_rows + self.garbage_min(SLED_GARBAGE_PARTS)
+    }
+
+    /// Whether sled's file is much larger than a new one.
     pub(super) fn is_sled_loose(self) -> bool {
+        self.sled_exceeds(SLED_FACTOR)
+    }
+
+    /// Whether sled's rows should be copied. It would give little back if they are much as after the `last` copy.
+    pub(super) fn is_copy_due(self, last: SpaceUse) -> bool {
         let SpaceUse {
             sled_file,
             sled_rows,
             logged_values,
             ..
         } = self.space;
-        // A store of small values is nearly all in sled, which takes three times its rows in the long run.
-        let is_mostly_sled = !self.is_short && logged_values < sled_rows;
-        let least = self
-            .garbage_min(SLED_GARBAGE_PARTS)
-            .max(if is_mostly_sled { SLED_FACTOR * sled_rows } else { 0 });
-        sled_file >= SLED_FACTOR * sled_rows + least
-    }
-
-    /// Whether sled's rows should be copied. It would give little back if they are much as after the `last` copy.
-    pub(super) fn is_copy_due(self, last: SpaceUse) -> bool {
-        let is_as_tight =
-            4 * self.space.sled_file <= 5 * last.sled_file && 5 * self.space.sled_rows >= 4 * last.sled_rows;
-        self.is_sled_loose() && !is_as_tight
+        let is_large = if self.is_short {
+            self.is_sled_loose()
+        } else if logged_values < sled_rows {
+            // A store of small values is nearly all in sled, so a copy costs more.
+            self.is_sled_loose() && sled_file >= (CLEANED_SLED_FACTOR + 1) * sled_rows
+        } else {
+            self.sled_exceeds(CLEANED_SLED_FACTOR)
+        };
+        let is_as_tight = 4 * sled_file <= 5 * last.sled_file && 5 * sled_rows >= 4 * last.sled_rows;
+        is_large && !is_as_tight
     }
 }
 
@@ -152,8 +160,8 @@ mod tests {
             (fill(15, 0, 0), false, "it is small"),
             (fill(300, 100, 0), false, "three times is sled's own way"),
             (fill(400, 100, 0), true, "four times is not"),
-            (fill(260, 100, 4_000), false, "beside these values it is little"),
-            (fill(300, 100, 1_000), true, "beside these it is not"),
+            (fill(350, 100, 4_000), false, "beside these values it is little"),
+            (fill(350, 100, 1_000), true, "beside these it is not"),
             (short(fill(210, 100, 0)), true, "the volume is full"),
             (short(fill(200, 100, 0)), false, "it would give nothing back"),
         ] {
