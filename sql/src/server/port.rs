@@ -69,7 +69,6 @@ impl Port {
     }
 
     /// Reads the certificates; `None`: the port has no TLS.
-    #[expect(deprecated, reason = "ring is the one provider; it has no post-quantum key exchange")]
     pub(super) fn tls(&self) -> Result<Option<TlsAcceptor>, Error> {
         let (Some(certificate), Some(key)) = (&self.tls_cert, &self.tls_key) else {
             return Ok(None);
