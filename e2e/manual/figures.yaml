@@ -96,3 +96,24 @@ large:
       compaction, s = {compactionSeconds}
       put p99 before / during / after it, ms = {puts/all/before/p99Ms} / {puts/all/meanwhile/p99Ms} / {puts/all/after/p99Ms}
       restart, s = {restartSeconds}
+capacity-4096:
+  - columns: |
+      live, MiB = {written/liveMib}
+      anonymous memory, MiB = {anonymousMib}
+      cold start, s = {start/seconds}
+      its reads; MiB = {start/reads}; {start/readMib}
+      cold read of all values, s = {fullRead/seconds}
+      its reads = {fullRead/reads}
+capacity-20480:
+  - columns: |
+      live, MiB = {written/liveMib}
+      all files, MiB = {written/volumeMib}
+      anonymous memory, MiB = {anonymousMib}
+      cold start, s = {start/seconds}
+      its reads; MiB = {start/reads}; {start/readMib}
+capacity-410:
+  - rows: /updates
+    columns: |
+      live, MiB = {liveMib}
+      the store's files over that = {ratio}
+      all files, MiB = {volumeMib}
