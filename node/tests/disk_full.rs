@@ -302,7 +302,8 @@ async fn a_full_volume_takes_puts_again_after_a_deletion_and_is_defragmented_alt
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root, to mount a small file system"]
 async fn a_tenant_without_a_quota_stops_at_its_share_of_the_volume_and_its_neighbour_writes_on() {
-    let volume = Small::mount(200);
+    // The neighbour has a share too, which must take its puts and their log.
+    let volume = Small::mount(400);
     let mut node = node_on(volume.0.path(), 16 * MIB);
     node.run();
     node.bootstrap().await;

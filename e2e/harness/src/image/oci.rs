@@ -31,7 +31,7 @@ pub struct Image {
     pub program: PathBuf,
     /// Other names of the program, in `/usr/local/bin`: hard links, which take no room.
     pub names: &'static [&'static str],
-    /// The loader and the libraries of a program that is linked dynamically. They have the same paths in the image.
+    /// The loader and the libraries of a program that is linked dynamically. Those of the system have the same paths in the image, and others are in `/lib`.
     pub libraries: Vec<PathBuf>,
     /// What the image is made for.
     pub start: Start,
@@ -138,6 +138,12 @@ impl Image {
         let entry_point = format!("/{}", self.program.file_name().unwrap_or_default().to_string_lossy());
         let libraries = self.libraries.iter().map(|path| {
             let content = read(path)?;
+            // The image has no `ld.so.cache`, so its loader looks only in the system's folders.
+            let is_found = ["/lib", "/lib64", "/usr/lib", "/usr/lib64"]
+                .iter()
+                .any(|folder| path.starts_with(folder));
+            let moved = Path::new("/lib").join(path.file_name().unwrap_or_default());
+            let path = if is_found { path } else { &moved };
             Ok((path.to_string_lossy().trim_start_matches('/').to_owned(), content))
         });
         let libraries = libraries.collect::<Result<_>>()?;
