@@ -19,7 +19,8 @@ data:
   {{- if not $runbooks }}
   {{- include "althing.runbooksAsText" $dashboard }}
   {{- end }}
-  {{ base $path }}: |
+  {{- /* Grafana's sidecar writes the entries of all ConfigMaps into one folder, and keeps one file of a name. */}}
+  althing-{{ base $path }}: |
     {{- /* On one line: clients that note the last applied object have room for 256 KiB. */}}
     {{- $dashboard | toJson | nindent 4 }}
   {{- end }}

@@ -35,7 +35,7 @@ pub(crate) fn check_monitoring(prometheus: &Prometheus, monitoring: &Monitoring,
         ..scope
     };
     for dashboard in &monitoring.dashboards {
-        let scope = if dashboard.file == "operator.json" {
+        let scope = if dashboard.file == "althing-operator.json" {
             &all
         } else {
             &scope

@@ -239,7 +239,9 @@ fn compare_with_files(rendered: &Monitoring, check: impl Fn(&Value, &Value)) {
     let files = monitoring().dashboards;
     assert!(!files.is_empty());
     for file in &files {
-        let dashboard = rendered.dashboards.iter().find(|it| it.file == file.file).unwrap();
+        // Other charts have a `cluster.json` too.
+        let entry = format!("althing-{}", file.file);
+        let dashboard = rendered.dashboards.iter().find(|it| it.file == entry).unwrap();
         assert!(!dashboard.json.to_string().contains("RUNBOOKS"), "{}", file.file);
         let (before, after) = (parts(file), parts(dashboard));
         assert_eq!(before.len(), after.len(), "{}", file.file);
