@@ -1,9 +1,11 @@
 //! Where backups are kept: a folder, a bucket, or memory in tests.
 //!
-//! Objects are written and read whole: they are small ([`OBJECT_BYTES`](crate::OBJECT_BYTES)). Requests to a bucket are tried
-//! again for up to three minutes, as `object_store` does by default.
+//! Objects are written and read whole: they are small ([`OBJECT_BYTES`](crate::OBJECT_BYTES)). A request to a bucket outlasts
+//! minutes of a passing fault, and fails at once at a lasting one (`cloud/retry.rs`).
 
 mod cloud;
+mod failure;
+mod location;
 mod unreadable;
 
 pub use unreadable::UnreadableBackup;
@@ -12,9 +14,11 @@ use crate::BackupError;
 use crate::catalog::{Point, plan_restore};
 use crate::manifest::{MANIFEST, Manifest, decode_json};
 use bytes::Bytes;
-use cloud::Variables;
+use cloud::{RetryPolicy, Variables};
+use failure::{failed, is_absent};
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
+use location::Location;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{Error, GetOptions, ObjectStore, PutOptions};
@@ -29,7 +33,7 @@ use tokio::time::Instant;
 
 /// Manifests that are read at a time. Each costs a round trip, and a day of segments has thousands.
 const READS_MAX: usize = 64;
-/// A failure that takes longer is the whole storage's, and each further manifest would take as long.
+/// If that many all fail, and take longer, the fault is the whole storage's, and each further manifest would take as long.
 const REFUSAL_TIME_MAX: Duration = Duration::from_secs(60);
 /// The largest object that is read. An object of a backup has some eight megabytes, a manifest of a terabyte thirty.
 const READ_BYTES_MAX: u64 = 128 << 20;
@@ -67,7 +71,7 @@ impl Storage {
     /// # Errors
     /// If the URL is none of these, or a variable is missing or invalid.
     pub async fn connect(url: &str) -> Result<Self, BackupError> {
-        let storage = Self::open_with(url, &Variables::of_process())?;
+        let storage = Self::open_with(url, &Variables::of_process(), RetryPolicy::DEFAULT)?;
         storage.or_encoded_root(url).await
     }
 
@@ -76,22 +80,17 @@ impl Storage {
     /// # Errors
     /// As [`Storage::connect`].
     pub fn open(url: &str) -> Result<Self, BackupError> {
-        let mut storage = Self::open_with(url, &Variables::of_process())?;
+        let mut storage = Self::open_with(url, &Variables::of_process(), RetryPolicy::DEFAULT)?;
         storage.root = encoded_root(url).unwrap_or(storage.root);
         Ok(storage)
     }
 
-    fn open_with(url: &str, variables: &Variables) -> Result<Self, BackupError> {
-        match url.split_once("://") {
-            Some(("s3", _)) => cloud::open(url, cloud::s3, variables),
-            Some(("gs", _)) => cloud::open(url, cloud::gcs, variables),
-            Some(("az", _)) => cloud::open(url, cloud::azure, variables),
-            Some(("file", folder)) => Self::folder(folder),
-            Some((scheme, _)) => Err(BackupError::Storage {
-                object: url.to_owned(),
-                why: format!("{scheme} is not supported; use s3://, gs://, az:// or the path of a folder"),
-            }),
-            None => Self::folder(url),
+    fn open_with(url: &str, variables: &Variables, policy: RetryPolicy) -> Result<Self, BackupError> {
+        match Location::parse(url)? {
+            Location::S3 => cloud::open(url, cloud::s3, variables, policy),
+            Location::Gcs => cloud::open(url, cloud::gcs, variables, policy),
+            Location::Azure => cloud::open(url, cloud::azure, variables, policy),
+            Location::Folder(folder) => Self::folder(folder),
         }
     }
 
@@ -199,11 +198,12 @@ impl Storage {
             let started = Instant::now();
             let reads: Vec<_> = some.iter().map(|folder| self.manifest(folder)).collect();
             let manifests = join_all(reads).await;
+            let is_outage = started.elapsed() > REFUSAL_TIME_MAX && manifests.iter().all(Result::is_err);
             for (folder, manifest) in some.iter().zip(manifests) {
                 match manifest {
                     Ok(Some(manifest)) => listing.manifests.push(manifest),
                     Ok(None) => listing.unfinished.push(folder.clone()),
-                    Err(error) if started.elapsed() > REFUSAL_TIME_MAX => return Err(error),
+                    Err(error) if is_outage => return Err(error),
                     Err(error) => unreadable.push(UnreadableBackup::new(folder, error)),
                 }
             }
@@ -332,7 +332,8 @@ impl Storage {
         while let Some(result) = deleted.next().await {
             match result {
                 // Another call may have deleted it.
-                Ok(_) | Err(Error::NotFound { .. }) => {}
+                Err(error) if is_absent(&error) => {}
+                Ok(_) => {}
                 Err(error) => return Err(failed(folder, &error)),
             }
         }
@@ -388,7 +389,7 @@ impl Storage {
     /// Reads an object if it is there.
     pub(crate) async fn find(&self, path: &str) -> Result<Option<Bytes>, BackupError> {
         let found = match self.store.get_opts(&self.at(path), GetOptions::default()).await {
-            Err(Error::NotFound { .. }) => return Ok(None),
+            Err(error) if is_absent(&error) => return Ok(None),
             found => found.map_err(|error| failed(path, &error))?,
         };
         if found.meta.size > READ_BYTES_MAX {
@@ -411,28 +412,4 @@ impl Storage {
 /// The folder of a URL of S3, as release 0.1 names it in the bucket.
 fn encoded_root(url: &str) -> Option<Path> {
     Some(Path::from(url.strip_prefix("s3://")?.split_once('/')?.1))
-}
-
-/// The store's error, with what to do if that is known.
-fn failed(object: &str, error: &Error) -> BackupError {
-    let denied = matches!(error, Error::PermissionDenied { .. } | Error::Unauthenticated { .. });
-    let said = althing_admin::http::with_causes(error);
-    let next = if said.contains("InvalidObjectState") || said.contains("BlobArchived") {
-        "; it is archived, so bring it back from the archive first"
-    } else if !denied && said.contains("x-amz-checksum-sha256") {
-        &format!(
-            "; if the server knows no checksums, set {}=when_required",
-            cloud::CHECKSUMS
-        )
-    } else if denied {
-        "; check the credentials, and what they may do there"
-    } else if matches!(error, Error::NotFound { .. }) {
-        "; check that the bucket or folder exists"
-    } else {
-        ""
-    };
-    BackupError::Storage {
-        object: object.to_owned(),
-        why: format!("{said}{next}"),
-    }
 }

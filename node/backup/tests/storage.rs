@@ -1,4 +1,4 @@
-//! Backups in a local folder and in memory. `src/storage/s3/tests.rs` has a bucket.
+//! Backups in a local folder and in memory. `src/storage/cloud/tests.rs` has a bucket.
 #![allow(clippy::unwrap_used, reason = "a failing step is the test's failure")]
 
 use althing_backup::manifest::{Content, FORMAT, MANIFEST, Manifest};

@@ -1,27 +1,31 @@
 //! S3 and servers that speak its protocol, Google Cloud Storage, and Azure Blob Storage.
 
+mod addressing;
+mod retry;
 mod transport;
 mod variables;
 
+pub(super) use retry::{RetryPolicy, causes};
 pub(super) use variables::Variables;
 
 use super::Storage;
 use crate::BackupError;
+use addressing::VIRTUAL_HOSTED;
 use althing_admin::address::without_passwords;
 use althing_admin::http::{system_cas, with_causes};
-use object_store::aws::{AmazonS3Builder, Checksum};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
-use object_store::{Certificate, ClientOptions, ObjectStore};
+use object_store::{ClientOptions, ObjectStore};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use std::sync::Arc;
 use std::time::Duration;
-use transport::BufferingConnector;
+use transport::BucketConnector;
 
 /// Names a file of CAs to trust instead of the system's, as it does for `aws`.
-const CA_BUNDLE: &str = "AWS_CA_BUNDLE";
+pub(super) const CA_BUNDLE: &str = "AWS_CA_BUNDLE";
 /// `when_required` switches checksums off, as it does for `aws`.
 pub(super) const CHECKSUMS: &str = "AWS_REQUEST_CHECKSUM_CALCULATION";
 /// A request with its response. An object of eight megabytes passes a line of one megabit a second in 70 seconds.
@@ -30,10 +34,15 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 const NAME_BYTES_MAX: usize = 1024;
 
 /// Makes the client for a bucket.
-pub(super) type StoreFactory = fn(&str, &Variables) -> Result<Arc<dyn ObjectStore>, String>;
+pub(super) type StoreFactory = fn(&str, &Variables, RetryPolicy) -> Result<Arc<dyn ObjectStore>, String>;
 
 /// Opens `SCHEME://BUCKET/FOLDER`. It sends no request.
-pub(super) fn open(url: &str, factory: StoreFactory, variables: &Variables) -> Result<Storage, BackupError> {
+pub(super) fn open(
+    url: &str,
+    factory: StoreFactory,
+    variables: &Variables,
+    policy: RetryPolicy,
+) -> Result<Storage, BackupError> {
     let refused = |why: String| BackupError::Storage {
         object: url.to_owned(),
         why,
@@ -57,17 +66,17 @@ pub(super) fn open(url: &str, factory: StoreFactory, variables: &Variables) -> R
         return Err(refused(format!("it is longer than {NAME_BYTES_MAX} bytes")));
     }
     Ok(Storage {
-        store: factory(bucket, variables).map_err(refused)?,
+        store: factory(bucket, variables, policy).map_err(refused)?,
         // What is no valid path, such as `a/../b`, is percent-encoded.
         root: Path::parse(folder).unwrap_or_else(|_| Path::from(folder)),
         local: None,
     })
 }
 
-pub(super) fn s3(bucket: &str, variables: &Variables) -> Result<Arc<dyn ObjectStore>, String> {
+pub(super) fn s3(bucket: &str, variables: &Variables, policy: RetryPolicy) -> Result<Arc<dyn ObjectStore>, String> {
     let cas = variables.get(CA_BUNDLE).map_or_else(|| Ok(system_cas()), read_cas)?;
     let mut builder = AmazonS3Builder::new()
-        .with_client_options(client_options(&cas, variables.allows_http("AWS_")?)?)
+        .with_client_options(client_options(variables.allows_http("AWS_")?))
         // Not every server has it, and a backup has few objects.
         .with_disable_bulk_delete(true);
     // Buckets with Object Lock refuse a put without a checksum.
@@ -80,20 +89,31 @@ pub(super) fn s3(bucket: &str, variables: &Variables) -> Result<Arc<dyn ObjectSt
     for (key, value) in variables.settings("AWS_")? {
         builder = builder.with_config(key, value);
     }
-    if variables.endpoints("AWS_").next().is_none() {
+    let endpoint = builder
+        .get_config_value(&AmazonS3ConfigKey::S3Endpoint)
+        .or_else(|| builder.get_config_value(&AmazonS3ConfigKey::Endpoint));
+    if let Some(endpoint) = endpoint {
+        if variables.is_on(VIRTUAL_HOSTED)? {
+            builder = match addressing::virtual_host(&endpoint, bucket)? {
+                Some(url) => builder.with_config(AmazonS3ConfigKey::S3Endpoint, url),
+                None => builder.with_virtual_hosted_style_request(false),
+            };
+        }
+    } else {
         variables::check_host_part("the bucket", bucket)?;
         variables.check_host_parts(&["AWS_REGION", "AWS_DEFAULT_REGION"])?;
     }
     shared(
         builder
             .with_bucket_name(bucket)
-            .with_http_connector(BufferingConnector)
+            .with_retry(policy.config())
+            .with_http_connector(BucketConnector { cas, policy })
             .build(),
     )
 }
 
-pub(super) fn gcs(bucket: &str, variables: &Variables) -> Result<Arc<dyn ObjectStore>, String> {
-    let options = client_options(&system_cas(), variables.allows_http("GOOGLE_")?)?;
+pub(super) fn gcs(bucket: &str, variables: &Variables, policy: RetryPolicy) -> Result<Arc<dyn ObjectStore>, String> {
+    let (cas, options) = (system_cas(), client_options(variables.allows_http("GOOGLE_")?));
     // Servers that imitate GCS may lack its batch endpoint.
     let mut builder = GoogleCloudStorageBuilder::new()
         .with_client_options(options)
@@ -104,7 +124,8 @@ pub(super) fn gcs(bucket: &str, variables: &Variables) -> Result<Arc<dyn ObjectS
     shared(
         builder
             .with_bucket_name(bucket)
-            .with_http_connector(BufferingConnector)
+            .with_retry(policy.config())
+.with_http_connector(BucketConnector { cas, policy })
             .build(),
     )
     .map_err(|why| {
@@ -118,7 +139,11 @@ pub(super) fn gcs(bucket: &str, variables: &Variables) -> Result<Arc<dyn ObjectS
     })
 }
 
-pub(super) fn azure(container: &str, variables: &Variables) -> Result<Arc<dyn ObjectStore>, String> {
+pub(super) fn azure(
+    container: &str,
+    variables: &Variables,
+    policy: RetryPolicy,
+) -> Result<Arc<dyn ObjectStore>, String> {
     const ACCOUNT: &str = "AZURE_STORAGE_ACCOUNT_NAME";
     if variables.get(ACCOUNT).is_none() {
         return Err(format!("set {ACCOUNT} to the container's storage account"));
@@ -126,7 +151,7 @@ pub(super) fn azure(container: &str, variables: &Variables) -> Result<Arc<dyn Ob
     variables.check_host_parts(&[ACCOUNT])?;
     // The library reads this one itself.
     variables.checked("AZURITE_BLOB_STORAGE_URL")?;
-    let options = client_options(&system_cas(), variables.allows_http("AZURE_")?)?;
+    let (cas, options) = (system_cas(), client_options(variables.allows_http("AZURE_")?));
     let mut builder = MicrosoftAzureBuilder::new().with_client_options(options);
     for prefix in ["AZURE_", "IDENTITY_ENDPOINT"] {
         for (key, value) in variables.settings(prefix)? {
@@ -136,7 +161,8 @@ pub(super) fn azure(container: &str, variables: &Variables) -> Result<Arc<dyn Ob
     shared(
         builder
             .with_container_name(container)
-            .with_http_connector(BufferingConnector)
+            .with_retry(policy.config())
+            .with_http_connector(BucketConnector { cas, policy })
             .build(),
     )
 }
@@ -145,21 +171,16 @@ fn shared(built: object_store::Result<impl ObjectStore>) -> Result<Arc<dyn Objec
     Ok(Arc::new(built.map_err(|error| with_causes(&error))?))
 }
 
-fn client_options(cas: &[CertificateDer<'_>], allows_http: bool) -> Result<ClientOptions, String> {
-    let mut options = ClientOptions::new()
+fn client_options(allows_http: bool) -> ClientOptions {
+    ClientOptions::new()
         .with_timeout(REQUEST_TIMEOUT)
         .with_allow_http(allows_http)
-        .with_no_system_certificates(true);
-    for ca in cas {
-        options = options.with_root_certificate(Certificate::from_der(ca).map_err(|error| error.to_string())?);
-    }
-    Ok(options)
 }
 
 fn read_cas(file: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let pem = std::fs::read(file).map_err(|error| format!("{CA_BUNDLE} names {file}: {error}"))?;
     let mut cas: Vec<_> = CertificateDer::pem_slice_iter(&pem).flatten().collect();
-    cas.retain(|ca| rustls::RootCertStore::empty().add(ca.clone()).is_ok());
+    cas.retain(|ca| althing_tls::CaBundle::new(vec![ca.clone()]).is_ok());
     if cas.is_empty() {
         return Err(format!("{CA_BUNDLE} names {file}: it has no certificate"));
     }

@@ -1,3 +1,5 @@
+mod faults;
+
 use super::*;
 use crate::manifest::{Content, FORMAT, MANIFEST, Manifest};
 use axum::Router;
@@ -9,6 +11,12 @@ use axum::response::{IntoResponse, Redirect, Response};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
+
+const QUICK: RetryPolicy = RetryPolicy {
+    pause_min: Duration::from_micros(100),
+    pause_max: Duration::from_millis(1),
+    ..RetryPolicy::DEFAULT
+};
 
 /// A bucket of the name `backups`, with as much of S3 and GCS as a [`Storage`] uses. It has Object Lock, and no bulk delete.
 struct Bucket {
@@ -99,8 +107,12 @@ async fn serve() -> (Arc<Bucket>, String) {
     (bucket, format!("http://{address}"))
 }
 
-/// Every cloud has credentials and the endpoint, so that no client looks for others.
 fn open_at(url: &str, endpoint: &str, more: &[(&str, &str)]) -> Result<Storage, BackupError> {
+    Storage::open_with(url, &variables(endpoint, more), QUICK)
+}
+
+/// Every cloud has credentials and the endpoint, so that no client looks for others.
+fn variables(endpoint: &str, more: &[(&str, &str)]) -> Variables {
     let account = r#"{"private_key": "", "private_key_id": "", "client_email": "",
         "disable_oauth": true}"#;
     let all = [
@@ -124,7 +136,7 @@ fn open_at(url: &str, endpoint: &str, more: &[(&str, &str)]) -> Result<Storage, 
         all.entry(format!("{cloud}_PROXY_EXCLUDES"))
             .or_insert("127.0.0.1".to_owned());
     }
-    Storage::open_with(url, &Variables(all))
+    Variables(all)
 }
 
 #[tokio::test]
@@ -248,6 +260,6 @@ fn googles_workload_identity_federation_is_refused_by_name() {
         ("GOOGLE_BASE_URL", "http://127.0.0.1:1"),
     ];
     let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let refused = gcs("backups", &Variables(variables.into())).unwrap_err();
+    let refused = gcs("backups", &Variables(variables.into()), QUICK).unwrap_err();
     assert!(refused.contains("workload identity federation"), "{refused}");
 }

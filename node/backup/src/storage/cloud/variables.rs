@@ -76,8 +76,12 @@ impl Variables {
         Ok(settings)
     }
 
+    pub(super) fn is_on(&self, name: &str) -> Result<bool, String> {
+        self.get(name).map_or(Ok(false), |value| switch(name, value))
+    }
+
     /// Names and values.
-    pub(super) fn endpoints(&self, prefix: &str) -> impl Iterator<Item = (&str, &str)> {
+    fn endpoints(&self, prefix: &str) -> impl Iterator<Item = (&str, &str)> {
         let names = ENDPOINTS.into_iter().filter(move |name| name.starts_with(prefix));
         names.filter_map(|name| Some((name, self.get(name)?)))
     }
@@ -97,6 +101,15 @@ impl Variables {
     pub(super) fn check_host_parts(&self, names: &[&str]) -> Result<(), String> {
         let check = |name: &&str| self.get(name).map_or(Ok(()), |value| check_host_part(name, value));
         names.iter().try_for_each(check)
+    }
+}
+
+/// Reads a boolean as `object_store` does.
+pub(super) fn switch(name: &str, value: &str) -> Result<bool, String> {
+    match value.to_ascii_lowercase().as_str() {
+        "true" | "1" | "on" | "yes" | "y" => Ok(true),
+        "false" | "0" | "off" | "no" | "n" => Ok(false),
+        _ => Err(format!("{name} must be true or false")),
     }
 }
 
