@@ -541,6 +541,22 @@ fn defragmenting_gives_space_back_and_keeps_every_row() {
 }
 
 #[test]
+fn a_copy_of_many_small_rows_takes_less_than_twice_their_bytes() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = sled(dir.path());
+    for first in (0..120_000_u32).step_by(500) {
+        let mut rows = Batch::default();
+        (first..first + 500).for_each(|at| rows.put(format!("key{at:08}"), vec![7; 120]));
+        store.apply(rows).unwrap();
+    }
+    let done = store.defragment(OPTIONS, || true).unwrap();
+    let rows = store.space_use().unwrap().sled_rows;
+    assert!(done.after < 2 * rows, "{done:?} for {rows} bytes");
+    drop(store);
+    assert_eq!(sled(dir.path()).1, Opened::Existing);
+}
+
+#[test]
 fn writing_and_reading_go_on_while_a_store_is_defragmented() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = sled(dir.path());

@@ -127,7 +127,7 @@ impl StoreFill {
             // A store of small values is nearly all in sled, so a copy costs more.
             self.is_sled_loose() && sled_file >= (CLEANED_SLED_FACTOR + 1) * sled_rows
         } else {
-            self.sled_exceeds(CLEANED_SLED_FACTOR)
+            self.sled_exceeds(CLEANED_SLED_FACTOR) || self.is_behind() && self.is_sled_loose()
         };
         let is_as_tight = 4 * sled_file <= 5 * last.sled_file && 5 * sled_rows >= 4 * last.sled_rows;
         is_large && !is_as_tight

@@ -22,9 +22,9 @@ const PAGE_ROWS: usize = 512;
 /// The same in bytes.
 const PAGE_BYTES: usize = BATCH_BYTES;
 
-/// Bytes after which the copy is synced: few enough that the WAL's syncs do not wait long behind it, and that the last
-/// one is short.
-const SYNC_BYTES: usize = 8 << 20;
+/// Bytes after which the copy's segments are cleaned, and it is synced. sled writes a new leaf several times, and would leave a file of
+/// three times its rows. The WAL's syncs do not wait long behind so few bytes, and the last sync is short.
+const ROUND_BYTES: usize = 2 << 20;
 
 /// Result of a defragmentation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -171,8 +171,9 @@ impl SledStore {
         let (mut rows, mut unsynced) = (0, 0);
         let mut cursor = Vec::new();
         loop {
-            if unsynced >= SYNC_BYTES {
+            if unsynced >= ROUND_BYTES {
                 unsynced = 0;
+                new.clean_segments(&mut *go_on)?;
                 sync()?;
             }
             if !go_on() {

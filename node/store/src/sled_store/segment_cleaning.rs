@@ -62,19 +62,15 @@ impl SledStore {
     ///
     /// # Errors
     /// If the engine or the disk fails.
-    pub fn clean_segments(&self, mut go_on: impl FnMut() -> bool) -> Result<(), StoreError> {
-        let (database, mut progress) = (self.current(), CleaningProgress::default());
+    pub fn clean_segments(&self, go_on: impl FnMut() -> bool) -> Result<(), StoreError> {
+        let database = self.current();
         let before = self.call(&database, "measure", Database::sled_bytes)?;
         // The file may have shrunk, or this is the first look.
         let cleaned = database.cleaned_bytes.fetch_min(before, Ordering::Relaxed);
         if before < cleaned.saturating_add(SEGMENT_BYTES.into()) {
             return Ok(());
         }
-        while !progress.is_done() && go_on() {
-            self.call(&database, "clean segments", |database| {
-                database.clean_slice(&mut progress)
-            })?;
-        }
+        self.call(&database, "clean segments", |database| database.clean_segments(go_on))?;
         let after = self.call(&database, "measure", Database::sled_bytes)?;
         database.cleaned_bytes.store(after, Ordering::Relaxed);
         Ok(())
@@ -82,6 +78,14 @@ impl SledStore {
 }
 
 impl Database {
+    pub(super) fn clean_segments(&self, mut go_on: impl FnMut() -> bool) -> Result<(), StoreError> {
+        let mut progress = CleaningProgress::default();
+        while !progress.is_done() && go_on() {
+            self.clean_slice(&mut progress)?;
+        }
+        Ok(())
+    }
+
     fn clean_slice(&self, progress: &mut CleaningProgress) -> Result<(), StoreError> {
         let writer = &mut *self.lock_writer();
         self.call("clean segments", |db| {
