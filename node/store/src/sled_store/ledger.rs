@@ -12,13 +12,14 @@
 use super::cache::SCANNED;
 use super::census::{RowCensus, RowSpace};
 use super::database::Database;
+use super::rows::DATA;
 use super::watchdog;
 use crate::error::StoreError;
 use crate::state::KeySpan;
 use bytes::Bytes;
 use std::ops::Bound;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 pub(super) const LEDGER_KEY: &[u8] = b"l";
 
@@ -86,38 +87,27 @@ impl RowCount {
     }
 }
 
-/// The first key of sled that no thread has taken yet; `None` after the last.
-type UncountedRows = Mutex<Option<Bytes>>;
-
 impl Database {
-    /// Takes the keys up to the end of the next group's rows.
-    fn take_group(&self, rest: &UncountedRows) -> Result<Option<KeySpan>, StoreError> {
-        let Some(start) = rest.lock().unwrap_or_else(PoisonError::into_inner).clone() else {
-            return Ok(None);
-        };
-        // Not under the lock: the search may never end.
-        let first = self.call("scan", |db| db.range(&start[..]..).next().transpose())?;
-        let end = first.and_then(|(at, _)| KeySpan::prefix(&at[..at.len().min(GROUP_PREFIX_BYTES)]).end);
-        let end = end.filter(|end| *end > start);
-        let mut rest = rest.lock().unwrap_or_else(PoisonError::into_inner);
-        if rest.as_ref() != Some(&start) {
-            // Another thread was faster.
-            return Ok(Some(KeySpan {
-                end: Some(start.clone()),
-                start,
-            }));
+    /// Divides all keys of sled at the ends of the groups' rows.
+    fn group_spans(&self, progress: &AtomicU64) -> Result<Vec<KeySpan>, StoreError> {
+        let (mut spans, mut start) = (Vec::new(), Bytes::new());
+        while let Some((at, _)) = self.call("scan", |db| db.range(&start[..]..&[DATA + 1][..]).next().transpose())?
+            && let Some(end) = KeySpan::prefix(&at[..at.len().min(GROUP_PREFIX_BYTES)]).end
+            && end > start
+            && end[..] < [DATA + 1][..]
+        {
+            progress.fetch_add(1, Ordering::Relaxed);
+            let start = std::mem::replace(&mut start, end.clone());
+            spans.push(KeySpan { start, end: Some(end) });
         }
-        rest.clone_from(&end);
-        Ok(Some(KeySpan { start, end }))
+        spans.push(KeySpan { start, end: None });
+        Ok(spans)
     }
 
-    /// Counts the rows of one group after the other, for as long as other threads leave some.
-    fn count_rows(&self, rest: &UncountedRows, progress: &AtomicU64) -> Result<RowCount, StoreError> {
+    /// Counts the rows of one span after the other, for as long as other threads leave some.
+    fn count_rows(&self, spans: &[KeySpan], next: &AtomicUsize, progress: &AtomicU64) -> Result<RowCount, StoreError> {
         let mut count = RowCount::default();
-        while let Some(span) = self.take_group(rest)? {
-            if span.is_empty() {
-                continue;
-            }
+        while let Some(span) = spans.get(next.fetch_add(1, Ordering::Relaxed)) {
             let end = span.end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
             let mut rows = self.call("scan", |db| {
                 Ok(db.range::<&[u8], _>((Bound::Included(&span.start[..]), end)))
@@ -140,10 +130,15 @@ impl Database {
     }
 
     fn count_all_rows(self: &Arc<Self>) -> Result<RowCount, StoreError> {
-        let rest = Arc::new(Mutex::new(Some(Bytes::new())));
+        let database = Arc::clone(self);
+        let spans = watchdog::run(&self.path, move |progress| database.group_spans(progress))?;
+        let shared = Arc::new((spans, AtomicUsize::new(0)));
         let count = || {
-            let (database, rest) = (Arc::clone(self), Arc::clone(&rest));
-            watchdog::run(&self.path, move |progress| database.count_rows(&rest, progress))
+            let (database, shared) = (Arc::clone(self), Arc::clone(&shared));
+            watchdog::run(&self.path, move |progress| {
+                let (spans, next) = &*shared;
+                database.count_rows(spans, next, progress)
+            })
         };
         let threads = std::thread::available_parallelism()
             .map_or(1, usize::from)
