@@ -4,7 +4,7 @@ use super::IntegrityService;
 use super::calls::{ReplicaCall, ReplicaResponse};
 use crate::storage::damage_record::DamageRecord;
 use crate::storage::damage_status::StateCondition;
-use crate::storage::inspect::tree_bytes;
+use crate::storage::file_sizes;
 use crate::storage::states::STATE_DIR;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_store::SledStore;
@@ -112,7 +112,7 @@ impl IntegrityService {
     fn make_room(&self) {
         tokio::task::block_in_place(|| {
             let dir = self.config.data_dir.join(STATE_DIR);
-            let needed = tree_bytes(&dir) * ROOM_FACTOR + self.config.volume_reserve_bytes;
+            let needed = file_sizes::on_disk(&dir) * ROOM_FACTOR + self.config.volume_reserve_bytes;
             if self.member.volume.disk_space.free() < needed
                 && let Err(error) = SledStore::remove_quarantined(&dir)
             {

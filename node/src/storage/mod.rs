@@ -10,6 +10,7 @@ pub(crate) mod disk_space;
 pub mod error;
 pub(crate) mod etcd_guard;
 pub(crate) mod fence;
+pub(crate) mod file_sizes;
 pub(crate) mod forced_recovery;
 pub mod formats;
 pub(crate) mod groups;

@@ -9,12 +9,13 @@ use crate::platform::member::largest_command;
 use crate::service::takeover_gate::TakeoverNeeds;
 use crate::storage::disk_space::DiskSpace;
 use crate::storage::etcd_guard::has_takeover;
+use crate::storage::file_sizes;
 use althing_api::keyspace::{AuthCommand, AuthState};
 use althing_store::IndexEstimate;
 use althing_store::load::{Change, REVISION_MAX};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::{fs, io};
+use std::io;
 
 const MIB: u64 = 1 << 20;
 /// Bytes of a command around the one row that it loads.
@@ -110,23 +111,15 @@ pub(super) struct TakeoverLimits {
     wal_room: Option<u64>,
 }
 
-/// Bytes that the files below a path take. Links are not followed.
-fn taken(path: &Path) -> u64 {
-    let Ok(own) = path.symlink_metadata() else { return 0 };
-    let entries = own.is_dir().then(|| fs::read_dir(path).ok()).flatten();
-    let below = entries.into_iter().flatten().flatten();
-    own.blocks() * 512 + below.map(|entry| taken(&entry.path())).sum::<u64>()
-}
-
 impl TakeoverLimits {
     /// Measures the volumes now.
     pub(super) fn of(config: &Config, wal_dir: Option<&Path>) -> Self {
         let dir = &config.data_dir;
         let disk_space = DiskSpace::new(dir.clone(), config.volume_reserve_bytes);
         let device = |path: &Path| path.metadata().map(|found| found.dev()).ok();
-        let own_wal = wal_dir.map_or(0, |wal_dir| taken(&wal_dir.join("althing")));
+        let own_wal = wal_dir.map_or(0, |wal_dir| file_sizes::on_disk(&wal_dir.join("althing")));
         let own: u64 = ["wal", "state", "ballast"]
-            .map(|name| taken(&dir.join(name)))
+            .map(|name| file_sizes::on_disk(&dir.join(name)))
             .iter()
             .sum();
         let has_attempt = has_takeover(dir);

@@ -10,6 +10,7 @@ mod render;
 
 pub use render::render;
 
+use crate::storage::file_sizes;
 use crate::storage::identity::{Identity, IdentityError};
 use althing_raft::entry::{Entry, HardState};
 use althing_raft::ids::{GroupId, LogPosition, MemberId};
@@ -21,7 +22,6 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// Page cache for the look into the state's copy.
@@ -367,7 +367,7 @@ fn state_report(dir: &Path) -> StateReport {
     quarantined.sort();
     StateReport {
         marker,
-        bytes: live_dir(dir).map_or(0, |dir| tree_bytes(&dir)),
+        bytes: live_dir(dir).map_or(0, |dir| file_sizes::on_disk(&dir)),
         quarantined,
         problem: None,
         damaged: false,
@@ -377,21 +377,6 @@ fn state_report(dir: &Path) -> StateReport {
 /// The directory that the marker points to.
 fn live_dir(dir: &Path) -> Option<PathBuf> {
     SledStore::current_dir(dir).ok().flatten()
-}
-
-/// What the files take of the volume: the value log has holes.
-pub(crate) fn tree_bytes(dir: &Path) -> u64 {
-    tree_sum(dir, |file| file.len().min(file.blocks() * 512))
-}
-
-fn tree_sum(dir: &Path, size: fn(&fs::Metadata) -> u64) -> u64 {
-    let items = fs::read_dir(dir).into_iter().flatten().flatten();
-    let sizes = items.map(|item| match item.metadata() {
-        Ok(data) if data.is_dir() => tree_sum(&item.path(), size),
-        Ok(data) => size(&data),
-        Err(_) => 0,
-    });
-    sizes.sum()
 }
 
 /// Why the state was not looked into.
@@ -409,8 +394,7 @@ fn copy_and_open(dir: &Path, scratch: &Path, groups: &[GroupId]) -> Result<Appli
         Ok(None) => return Err(not_now("its marker is gone".to_owned())),
         Err(error) => return Err(not_now(error.to_string())),
     };
-    // A copy may fill the holes.
-    let bytes = tree_sum(&live, fs::Metadata::len);
+    let bytes = file_sizes::with_holes(&live);
     let room = rustix::fs::statvfs(scratch).map_or(0, |stat| stat.f_bavail * stat.f_frsize);
     if room < bytes {
         return Err(not_now(format!(
