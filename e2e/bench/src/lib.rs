@@ -64,6 +64,7 @@ use althing_harness::paths;
 use althing_harness::process::ProcessId;
 use althing_harness::progress::Step;
 use rustix::fs::statfs;
+use rustix::process::{Resource, getrlimit, setrlimit};
 
 use beside::{Beside, Clients};
 use cluster::{Cluster, MEMBERS, Programs};
@@ -330,4 +331,17 @@ fn filesystem(path: &Path) -> Result<String> {
         OVERLAY => Ok("overlayfs".to_owned()),
         other => Ok(format!("filesystem {other:#x}")),
     }
+}
+
+/// The members and the generators inherit the limit.
+fn raise_file_limit(needed: u64) -> Result<()> {
+    let mut limit = getrlimit(Resource::Nofile);
+    if limit.maximum.is_some_and(|maximum| maximum < needed) {
+        return Err(Error::refused(
+            format!("the run needs {needed} open files in one process"),
+            "raise `ulimit -Hn`, or choose a smaller run",
+        ));
+    }
+    limit.current = limit.maximum;
+    setrlimit(Resource::Nofile, limit).map_err(|errno| Error::io("raise", "the limit of open files")(errno.into()))
 }

@@ -3,6 +3,7 @@
 mod export;
 mod requests;
 mod sink;
+mod tenants;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -28,6 +29,8 @@ pub enum Part {
     Export,
     /// As `throughput`, with one client.
     OneClient,
+    /// Puts per second of one member, and its CPU per put, with one tenant and with 997.
+    Tenants,
 }
 
 /// By what they measure: the baseline's figure and the other, in each round.
@@ -50,6 +53,7 @@ pub fn compare(part: Part, nodes: [&Path; 2]) -> Result<Table> {
         Part::Throughput => requests::throughput(nodes, requests::MANY_CLIENTS, &folder.0)?,
         Part::OneClient => requests::throughput(nodes, requests::ONE_CLIENT, &folder.0)?,
         Part::Instructions => requests::instructions(nodes, &folder.0)?,
+        Part::Tenants => tenants::measure(nodes, &folder.0)?,
         Part::Export => export::measure(nodes, &folder.0)?,
     };
     let mut table = table(

@@ -17,11 +17,10 @@ use std::path::PathBuf;
 use althing_harness::binaries::Binaries;
 use althing_harness::error::{Error, Result};
 use althing_harness::progress::Step;
-use rustix::process::{Resource, getrlimit, setrlimit};
 
 use crate::cluster::Programs;
 use crate::report::System;
-use crate::{ETCD, Folder, filesystem, place};
+use crate::{ETCD, Folder, filesystem, place, raise_file_limit};
 use process::Generator;
 use protocol::Spec;
 use report::{Setting, Side};
@@ -141,17 +140,4 @@ fn check(options: &Options, executables: &Executables) -> Result<()> {
         ));
     }
     Ok(())
-}
-
-/// The members and the generators inherit the limit.
-fn raise_file_limit(needed: u64) -> Result<()> {
-    let mut limit = getrlimit(Resource::Nofile);
-    if limit.maximum.is_some_and(|maximum| maximum < needed) {
-        return Err(Error::refused(
-            format!("the run needs {needed} open files in one process"),
-            "raise `ulimit -Hn`, or pass fewer --connections",
-        ));
-    }
-    limit.current = limit.maximum;
-    setrlimit(Resource::Nofile, limit).map_err(|errno| Error::io("raise", "the limit of open files")(errno.into()))
 }
