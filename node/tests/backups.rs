@@ -10,6 +10,7 @@ use althing_api::pb::etcdserverpb::{
     PutRequest,
 };
 use althing_backup::catalog::Point;
+use althing_backup::manifest::Writer;
 use althing_backup::source::etcd::EtcdSource;
 use althing_backup::storage::Storage;
 use althing_backup::target::admin::AdminTarget;
@@ -139,6 +140,8 @@ async fn a_restored_keyspace_has_its_keys_and_later_revisions_than_ever_before()
         source: &old_source,
         storage: &storage,
         keyspace: "default",
+        tenant: None,
+        writer: &Writer::new(None, None),
         key: None,
         now: &|| 1_000,
         report: &quietly,
@@ -151,7 +154,7 @@ async fn a_restored_keyspace_has_its_keys_and_later_revisions_than_ever_before()
     let restore = Restore {
         storage: &storage,
         keyspace: "default",
-        key: None,
+        keys: &[],
         prefix: Default::default(),
         report: &quietly,
         note: &|_| {},
@@ -181,6 +184,8 @@ async fn a_restored_keyspace_lets_no_client_in_without_the_password_that_it_had(
         source: &old_source,
         storage: &storage,
         keyspace: "default",
+        tenant: None,
+        writer: &Writer::new(None, None),
         key: None,
         now: &|| 1_000,
         report: &quietly,
@@ -189,7 +194,7 @@ async fn a_restored_keyspace_lets_no_client_in_without_the_password_that_it_had(
     let restore = Restore {
         storage: &storage,
         keyspace: "default",
-        key: None,
+        keys: &[],
         prefix: Default::default(),
         report: &quietly,
         note: &|_| {},

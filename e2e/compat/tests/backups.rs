@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 use std::process::{Child, Command};
+use std::time::UNIX_EPOCH;
 
 use althing_harness::command::{run, wait_until};
 use serde::{Deserialize, Serialize};
@@ -11,6 +12,7 @@ use serde_json::Value;
 use crate::build::{Build, CLI};
 use crate::cluster::{Cluster, DEFAULT, TIMEOUT};
 use crate::keyspace::SPLIT_KEY;
+use crate::loads::{create_blue, drop_blue};
 use crate::users::ROOT;
 use crate::{archive, records};
 
@@ -25,6 +27,9 @@ struct RestorePoint {
     location: String,
     revision: i64,
     is_newest: bool,
+    /// It is restored by this time, which only a heartbeat has.
+    #[serde(default)]
+    time: Option<u64>,
     contents: Vec<String>,
 }
 
@@ -52,6 +57,20 @@ pub(crate) fn manifests(path: &Path) -> Vec<Value> {
     entries.flat_map(|entry| manifests(&entry.unwrap().path())).collect()
 }
 
+/// Seconds since 1970, as `--time` takes them.
+pub(crate) fn date(time: u64) -> String {
+    let printed = run(Command::new("date").args(["-u", &format!("-d@{time}"), "+%FT%TZ"]));
+    printed.unwrap().trim().to_owned()
+}
+
+pub(crate) fn wait_past(time: u64) {
+    wait_until("a second has passed", TIMEOUT, || {
+        let has_passed = UNIX_EPOCH.elapsed().unwrap().as_secs() > time;
+        has_passed.then_some(()).ok_or_else(String::new)
+    })
+    .unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn released_backups_restore() {
     for file in records::all(ARCHIVE) {
@@ -68,6 +87,7 @@ async fn released_backups_restore() {
             if !point.is_newest {
                 restore.arg(format!("--revision={}", point.revision));
             }
+            restore.args(point.time.map(|time| format!("--time={}", date(time))));
             run(&mut restore).unwrap();
             let root = cluster.client(0, DEFAULT).login(ROOT).await;
             assert_eq!(root.contents().await, point.contents);
@@ -124,6 +144,9 @@ async fn helper_record_backups() {
     let (release, file) = records::create(ARCHIVE);
     let cluster = Cluster::bootstrap(&release);
     cluster.split(DEFAULT, &[SPLIT_KEY]);
+    // For a purge in the index.
+    create_blue(&cluster, "purged").await;
+    drop_blue(&cluster);
     let client = cluster.client(0, DEFAULT);
     client.write_users().await;
     client.enable_auth().await;
@@ -147,6 +170,7 @@ async fn helper_record_backups() {
             location: location.to_owned(),
             revision,
             is_newest,
+            time: None,
             contents: contents.clone(),
         };
         points.push(point(CONTINUOUS));
@@ -155,6 +179,12 @@ async fn helper_record_backups() {
                 run(&mut backup(location)).unwrap();
                 points.push(point(location));
             }
+            wait_past(UNIX_EPOCH.elapsed().unwrap().as_secs());
+            let report: Value = serde_json::from_str(&run(backup(FULL).arg("--output=json")).unwrap()).unwrap();
+            points.push(RestorePoint {
+                time: Some(report["until"].as_u64().unwrap()),
+                ..point(FULL)
+            });
         }
     }
     drop(continuous);

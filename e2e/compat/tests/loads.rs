@@ -26,10 +26,10 @@ const ROLL_BACK: &str = "restore all --keyspace=blue --replace=before";
 
 /// Runs the CLI against a cluster.
 #[derive(Clone, Copy)]
-struct Cli<'a> {
-    directory: &'a Path,
-    endpoint: SocketAddr,
-    admin: SocketAddr,
+pub(crate) struct Cli<'a> {
+    pub(crate) directory: &'a Path,
+    pub(crate) endpoint: SocketAddr,
+    pub(crate) admin: SocketAddr,
 }
 
 pub(crate) struct Running(pub(crate) Child);
@@ -42,7 +42,7 @@ impl Drop for Running {
 }
 
 impl<'a> Cli<'a> {
-    fn of(cluster: &'a Cluster) -> Self {
+    pub(crate) fn of(cluster: &'a Cluster) -> Self {
         Self {
             directory: cluster.directory(),
             endpoint: cluster.client_address(0),
@@ -57,7 +57,7 @@ impl<'a> Cli<'a> {
         }
     }
 
-    fn command(self, line: &str) -> Command {
+    pub(crate) fn command(self, line: &str) -> Command {
         let mut command = Command::new(Build::Current.binary(CLI));
         command
             .env_clear()
@@ -68,13 +68,13 @@ impl<'a> Cli<'a> {
         command
     }
 
-    fn report(self) -> Value {
+    pub(crate) fn report(self) -> Value {
         serde_json::from_slice(&fs::read(self.directory.join("report")).unwrap()).unwrap()
     }
 
     /// Returns what it has said on standard error.
     #[track_caller]
-    fn succeeds(self, line: &str) -> String {
+    pub(crate) fn succeeds(self, line: &str) -> String {
         let output = self.command(line).output().unwrap();
         assert!(output.status.success(), "{line}: {output:?}");
         String::from_utf8(output.stderr).unwrap()
@@ -89,7 +89,7 @@ impl<'a> Cli<'a> {
     }
 
     #[track_caller]
-    fn is_refused(self, line: &str, cause: &str) {
+    pub(crate) fn is_refused(self, line: &str, cause: &str) {
         assert_eq!(self.fails(line, cause)["final"], true);
     }
 
@@ -121,7 +121,7 @@ impl<'a> Cli<'a> {
     }
 }
 
-fn blue(cluster: &Cluster) -> Value {
+pub(crate) fn blue(cluster: &Cluster) -> Value {
     let tenants = cluster.call_leader("GET", "/v1/tenants", &Value::Null);
     list(&tenants["tenants"])
         .iter()
@@ -130,7 +130,7 @@ fn blue(cluster: &Cluster) -> Value {
         .unwrap_or_default()
 }
 
-fn drop_blue(cluster: &Cluster) {
+pub(crate) fn drop_blue(cluster: &Cluster) {
     cluster.call_leader("DELETE", "/v1/keyspaces/blue", &Value::Null);
     wait_until("blue is gone", TIMEOUT, || {
         blue(cluster).is_null().then_some(()).ok_or(String::new())
@@ -139,14 +139,14 @@ fn drop_blue(cluster: &Cluster) {
 }
 
 /// Creates the tenant `blue`, with this key.
-async fn create_blue(cluster: &Cluster, key: &str) -> KeyspaceClient {
+pub(crate) async fn create_blue(cluster: &Cluster, key: &str) -> KeyspaceClient {
     cluster.put_keyspace("blue", &json!({"shards": 1}));
     let client = cluster.client(0, "blue");
     client.put(key, "").await.unwrap();
     client
 }
 
-async fn names(client: &KeyspaceClient) -> String {
+pub(crate) async fn names(client: &KeyspaceClient) -> String {
     let lines = client.keys(0).await.unwrap();
     Vec::from_iter(lines.iter().map(|line| line.split_once(": ").unwrap().0)).join(" ")
 }
@@ -198,9 +198,9 @@ async fn default_is_as_it_was_after_a_cancelled_restore_or_rollback_and_its_back
             assert_eq!(state(), before, "{line} {step}");
         }
     };
-    stop("restore all");
+    stop("restore all --keyspace=default");
     assert_eq!(names(&client).await, "");
-    cli.succeeds("restore all");
+    cli.succeeds("restore all --keyspace=default");
     cli.succeeds(BACK_UP);
     client.put("mistake", "").await.unwrap();
     let roll_back = "restore all --keyspace=default --replace=before --holder=job";
@@ -213,9 +213,11 @@ async fn default_is_as_it_was_after_a_cancelled_restore_or_rollback_and_its_back
 
     cli.succeeds(BACK_UP);
     let whole = in_folder(&last);
-    whole.stop_at("restore all --all-keyspaces", "/rows", "TERM");
+    whole.is_refused("restore all", "--history");
+    let restore = "restore all --history=00000000000000c2";
+    whole.stop_at(restore, "/rows", "TERM");
     assert!(whole.report()["failure"].as_str().unwrap().contains("stay closed"));
-    whole.succeeds("restore all --all-keyspaces");
+    whole.succeeds(restore);
     assert_eq!(names(&last.client(0, DEFAULT)).await, "good next");
     cli.succeeds("restore all --name=before --keyspace=default --replace=undone");
     assert_eq!(names(&client).await, "good later mistake");
@@ -284,16 +286,13 @@ async fn a_purged_tenant_takes_the_place_of_its_names_next_one_only_when_its_uid
     create_blue(&cluster, "first").await;
     cli.succeeds(BACK_UP);
     let first = blue(&cluster)["uid"].as_str().unwrap().to_owned();
-    for flag in [String::new(), format!(" --tenant={first}")] {
-        drop_blue(&cluster);
-        cluster.put_keyspace("blue", &json!({"shards": 1}));
-        let said = cli.succeeds(&format!("restore all --keyspace=blue{flag}"));
-        assert_eq!(names(&cluster.client(0, "blue")).await, "first");
-        assert_eq!(
-            [said.contains("purged tenant"), blue(&cluster)["uid"] != first],
-            [flag.is_empty(); 2]
-        );
-    }
+    drop_blue(&cluster);
+    cluster.put_keyspace("blue", &json!({"shards": 1}));
+    cli.is_refused("restore all --keyspace=blue", &format!("--tenant {first}"));
+    assert_eq!(names(&cluster.client(0, "blue")).await, "");
+    cli.succeeds(&format!("restore all --keyspace=blue --tenant={first}"));
+    assert_eq!(names(&cluster.client(0, "blue")).await, "first");
+    assert_eq!(blue(&cluster)["uid"], first);
 }
 
 #[tokio::test(flavor = "multi_thread")]

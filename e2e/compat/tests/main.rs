@@ -9,6 +9,7 @@ mod interfaces;
 mod keyspace;
 mod large_clusters;
 mod loads;
+mod locations;
 mod proxy;
 mod records;
 mod telemetry;

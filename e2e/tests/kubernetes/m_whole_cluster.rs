@@ -258,18 +258,7 @@ fn long_a_rehearsal_in_the_same_folder_is_never_restored_unasked() {
         cluster
     };
     let write = |cluster: &Cluster<'_>, tenant: u32, value: &str| {
-        let revision = put(cluster, tenant, value);
-        let name = format!("{revision:020}");
-        wait_until("the put is saved", CHANGE_LIMIT, || {
-            let listed = s3
-                .request(&testbed, "GET", &format!("?prefix=t{tenant}"))
-                .map_err(|error| error.to_string())?;
-            listed
-                .contains(&format!("{name}/manifest.json"))
-                .then_some(())
-                .ok_or(listed)
-        })
-        .unwrap();
+        wait_saved(cluster, &s3, &format!("t{tenant}"), put(cluster, tenant, value));
     };
     let delete =
         |cluster: &Cluster<'_>| kubectl(&testbed, &["delete", "namespace", &cluster.namespace, "--timeout=240s"]);

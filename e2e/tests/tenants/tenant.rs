@@ -87,6 +87,8 @@ pub(crate) struct Tenant {
     pub(crate) uid: Value,
     pub(crate) access: Option<Access>,
     pub(crate) model: Model,
+    /// The id of the cluster that has saved it last; null before that.
+    pub(crate) saved_by: Value,
     /// Name and content of the safety copy of its last complete rollback.
     pub(crate) safety_copy: Option<(String, Saved)>,
     /// A revision, and its keys.
@@ -115,6 +117,7 @@ impl Tenant {
             uid: Value::Null,
             access: None,
             model: Model::new(),
+            saved_by: Value::Null,
             safety_copy: None,
             last_read: None,
             marked: None,

@@ -7,9 +7,13 @@
 //! the one with the newest backup among those that have a point.
 
 mod merge;
+mod retention;
 
 pub(crate) use merge::{mergeable, merged, replaced};
+pub use retention::{Retention, expired};
+pub(crate) use retention::{UNMARKED_SECONDS, expired_for, writers};
 
+use crate::format::Key;
 use crate::manifest::{Content, Encryption, Manifest, Mark, ObjectRecord};
 use crate::{BackupError, Revision};
 use std::cmp::Reverse;
@@ -18,6 +22,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 /// Ranges of revisions that an error lists, the newest ones: a schedule without segments makes one a day.
 const RANGES_LISTED: usize = 5;
+/// Seconds between two marks that have changes between them, up to which a time there is restored as the first mark.
+pub(crate) const MARK_GAP_SECONDS_MAX: u64 = 5;
 /// The first second that has no date: the year 10000 begins.
 const DATES_END: u64 = 253_402_300_800;
 
@@ -30,6 +36,16 @@ pub enum Point {
     Revision(Revision),
     /// The newest revision at this time, in seconds since 1970.
     Time(u64),
+}
+
+impl Point {
+    /// Later backups are not of this point.
+    fn until(self) -> u64 {
+        match self {
+            Self::Time(time) => time,
+            Self::Latest | Self::Revision(_) => u64::MAX,
+        }
+    }
 }
 
 /// How a point is restored: the full backup, then the segments in this order.
@@ -54,19 +70,10 @@ impl<'a> RestorePlan<'a> {
     }
 }
 
-/// What is kept.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Retention {
-    /// So many of the newest full backups, at least one, and all changes since the oldest of them.
-    pub fulls: u32,
-    /// Also everything that restores a point at most so many seconds old; `None`: nothing more.
-    pub seconds: Option<u64>,
-}
-
 /// Finds the shortest way to a point, among the backups of one keyspace in any order.
 ///
-/// A time needs to be known: if changes are missing around it, or if it is later than the newest backup, the caller
-/// should choose a revision.
+/// A time needs to be known: if changes are missing around it or have no times, or if it is later than the newest
+/// backup, the caller should choose another point.
 ///
 /// # Errors
 /// `NoBackup` says which points can be restored.
@@ -75,8 +82,8 @@ pub fn plan_restore(backups: &[Manifest], point: Point) -> Result<RestorePlan<'_
     let plans = histories.iter().filter_map(|history| {
         let plan = match point {
             Point::Latest => history.latest(),
-            Point::Revision(revision) => history.plan(revision.0),
-            Point::Time(time) => history.at(time).and_then(|revision| history.plan(revision)),
+            Point::Revision(revision) => history.plan(revision.0, point),
+            Point::Time(time) => history.at(time).and_then(|revision| history.plan(revision, point)),
         };
         plan.map(|plan| (history.newest(), plan))
     });
@@ -86,29 +93,29 @@ pub fn plan_restore(backups: &[Manifest], point: Point) -> Result<RestorePlan<'_
     Ok(plan)
 }
 
-/// As [`plan_restore`], for a restore that has one key or none. Around a change of the key, segments of both keys
-/// overlap, so the way with the restore's own key comes first. It must lead to the same revision: an older one would
+/// As [`plan_restore`], for a restore with these keys. Around a change of the key, segments of both keys
+/// overlap, so the way with the restore's own keys comes first. It must lead to the same revision: an older one would
 /// lose changes unnoticed.
 ///
 /// # Errors
 /// As [`plan_restore`]. `Key` if the point needs another key.
-pub fn plan_with_key<'a>(
-    backups: &'a [Manifest],
-    point: Point,
-    encryption: Option<&Encryption>,
-) -> Result<RestorePlan<'a>, BackupError> {
+pub fn plan_with_keys<'a>(backups: &'a [Manifest], point: Point, keys: &[Key]) -> Result<RestorePlan<'a>, BackupError> {
     let plan = plan_restore(backups, point)?;
-    let own = with_key(backups, &plan.full.cluster, encryption);
+    let is_given = |needed: &Encryption| keys.iter().any(|key| key.id == needed.key_id);
+    let is_own = |backup: &&Manifest| {
+        backup.cluster == plan.full.cluster && backup.encryption.as_ref().map_or(keys.is_empty(), is_given)
+    };
+    let own = Vec::from_iter(backups.iter().filter(is_own));
     let history = histories(own.iter().copied()).pop().unwrap_or_default();
-    if let Some(mut found) = history.plan(plan.through.0) {
+    if let Some(mut found) = history.plan(plan.through.0, point) {
         found.users = users(own, &found, point);
         return Ok(found);
     }
     for part in [plan.full].into_iter().chain(plan.segments.iter().copied()) {
         // A restore with any key can read objects that are not encrypted.
-        if let Some(needed) = part.encryption.as_ref().filter(|needed| Some(*needed) != encryption) {
+        if let Some(needed) = part.encryption.as_ref().filter(|needed| !is_given(needed)) {
             let mut what = format!(
-                "revision {} needs another key: {} is encrypted with key {}; use the file of that key",
+                "revision {} needs another key: {} is encrypted with key {}; add the file of that key",
                 plan.through,
                 part.folder(),
                 needed.key_id
@@ -161,28 +168,38 @@ pub(crate) fn window<'a>(backups: impl IntoIterator<Item = &'a Manifest>) -> Opt
     Some([*oldest, ends.max_by_key(|end| end.time)?])
 }
 
-/// The newest state that was saved up to a time. Keyspaces are saved one after another and idle ones get no marks, so no time
-/// is known for all of a cluster in the sense of [`plan_restore`].
-#[must_use]
-pub fn saved_by(backups: &[Manifest], time: u64) -> Point {
-    let times = backups.iter().flat_map(|backup| &backup.marks).map(|mark| mark.time);
+/// The time of the newest mark up to a time.
+pub(crate) fn saved_by(backups: &[Manifest], time: u64) -> Point {
+    let timely = backups.iter().filter(|backup| !backup.is_late());
+    let times = timely.flat_map(|backup| &backup.marks).map(|mark| mark.time);
     Point::Time(times.filter(|marked| *marked <= time).max().unwrap_or(time))
 }
 
-/// The revision after which a writer with this key goes on with segments, among the backups of one cluster. `None`:
-/// there is no full backup, or the newest one has another key. An older one does not do, because retention deletes it
-/// first.
-pub(crate) fn end_with_key(backups: &[Manifest], encryption: Option<&Encryption>) -> Option<Revision> {
-    let newest = plan_restore(backups, Point::Latest).ok()?.full;
-    let history = histories(with_key(backups, &newest.cluster, encryption)).pop()?;
-    let plan = history.latest()?;
-    (plan.full.content == newest.content).then_some(plan.through)
+/// What a writer with this key goes on from, among its own backups of one cluster. `None`: there is no full backup, or the newest
+/// one has another key. An older one does not do, because retention deletes it first.
+pub(crate) fn end_with_key<'a>(backups: &[&'a Manifest], encryption: Option<&Encryption>) -> Option<RestorePlan<'a>> {
+    let newest = newest_full(backups.iter().copied())?;
+    let own = || {
+        let all = backups.iter().copied();
+        all.filter(|backup| backup.encryption.as_ref() == encryption)
+    };
+    let mut plan = histories(own()).pop()?.latest()?;
+    plan.users = users(own(), &plan, Point::Latest);
+    std::ptr::eq(plan.full, newest).then_some(plan)
 }
 
-/// The backups of a cluster that were written with one key, or without any.
-fn with_key<'a>(backups: &'a [Manifest], cluster: &str, encryption: Option<&Encryption>) -> Vec<&'a Manifest> {
-    let is_own = |backup: &&Manifest| backup.cluster == cluster && backup.encryption.as_ref() == encryption;
-    backups.iter().filter(is_own).collect()
+/// By its revision: the time of an older one may be from a clock that was wrong.
+pub(crate) fn newest_full<'a>(backups: impl IntoIterator<Item = &'a Manifest>) -> Option<&'a Manifest> {
+    let fulls = backups.into_iter().filter(|backup| backup.is_full());
+    fulls.max_by_key(|full| order(full))
+}
+
+/// Orders backups by their last revisions, and those of one revision as they were written.
+pub(crate) fn order(backup: &Manifest) -> (Revision, u64, Option<&str>, bool) {
+    // In format 1, a change of users comes after the keys of the same second.
+    let has_only_users = matches!(backup.content, Content::Changes { after, through } if after == through);
+    let id = backup.origin().map(|origin| origin.id.as_str());
+    (backup.content.through(), made(backup), id, has_only_users)
 }
 
 /// Finds the users that were saved last before a point. They may have been saved several times at one revision, and then the
@@ -192,75 +209,24 @@ fn users<'a>(
     plan: &RestorePlan<'a>,
     point: Point,
 ) -> Option<(&'a Manifest, &'a ObjectRecord)> {
-    let until = match point {
-        Point::Time(time) => time,
-        Point::Latest | Point::Revision(_) => u64::MAX,
-    };
-    let revisions = plan.full.content.through()..=plan.through;
     let saved = backups.into_iter().filter(|backup| {
-        let is_near = backup.cluster == plan.full.cluster && revisions.contains(&backup.content.through());
+        let is_later = order(backup) > order(plan.full) && backup.content.through() <= plan.through;
         // The full backup may have been made a moment later, at the same revision.
-        is_near && (made(backup) <= until || std::ptr::eq(*backup, plan.full))
+        std::ptr::eq(*backup, plan.full)
+            || backup.cluster == plan.full.cluster && is_later && made(backup) <= point.until()
     });
     let saved = saved.filter_map(|backup| Some((backup, backup.users.as_ref()?)));
-    // A change of users comes after the keys of the same second.
-    let has_only_users =
-        |backup: &Manifest| matches!(backup.content, Content::Changes { after, through } if after == through);
-    saved.max_by_key(|(backup, _)| (backup.content.through(), made(backup), has_only_users(backup)))
-}
-
-/// The backups of one keyspace that may be deleted at a time (seconds since 1970), in the order in which to delete
-/// them: whatever is left after each can be restored.
-///
-/// Changes without any full backup of their cluster are kept: the first one may be under way.
-#[must_use]
-pub fn expired(backups: &[Manifest], retention: Retention, now: u64) -> Vec<&Manifest> {
-    let histories = histories(backups);
-    let mut fulls: Vec<(u64, i64)> = histories.iter().flat_map(|history| history.full_times(now)).collect();
-    fulls.sort_unstable_by_key(|full| Reverse(*full));
-    let counted = retention.fulls.max(1) as usize;
-    // With fewer full backups than that, all count.
-    let counted = fulls.get(counted - 1).copied().unwrap_or_default();
-    let since = retention.seconds.map(|seconds| now.saturating_sub(seconds));
-
-    let mut expired = Vec::new();
-    for history in histories.iter().filter(|history| !history.fulls.is_empty()) {
-        let oldest = history.oldest_kept(counted, since, now);
-        // Segments go first, the last one of them at first: each needs those before it, and a full backup.
-        let segments = history.segments.iter().rev();
-        // The last mark of a segment that ends with the full backup says how long that revision was the newest.
-        let segments = segments.filter(|segment| oldest.is_none_or(|oldest| segment.through < oldest));
-        expired.extend(segments.map(|segment| segment.manifest));
-        // Of the users that were saved at one revision, a time that is kept needs those that were the newest then.
-        let users: Vec<&Segment<'_>> = history
-            .segments
-            .iter()
-            .filter(|segment| segment.has_only_users())
-            .collect();
-        for pair in users.windows(2) {
-            if let [earlier, later] = pair
-                && earlier.after == later.after
-                && oldest.is_some_and(|oldest| earlier.through >= oldest)
-                && made(later.manifest) <= since.unwrap_or(now)
-            {
-                expired.push(earlier.manifest);
-            }
-        }
-        let fulls = history.fulls.iter();
-        let fulls = fulls.filter(|full| oldest.is_none_or(|oldest| full.revision < oldest));
-        expired.extend(fulls.map(|full| full.manifest));
-    }
-    expired
+    saved.max_by_key(|(backup, _)| order(backup))
 }
 
 /// What the backups have of one cluster.
 #[derive(Default)]
 struct History<'a> {
-    /// In the order of their revisions.
+    /// In their [`order`]. An idle keyspace has several of one revision.
     fulls: Vec<Full<'a>>,
-    /// In the order in which they begin, and then of their times. They may overlap.
+    /// In the order in which they begin, and then in their [`order`]. They may overlap.
     segments: Vec<Segment<'a>>,
-    /// Those of all backups, in the order of their revisions.
+    /// Those of all backups that are not late, in the order of their revisions.
     marks: Vec<Mark>,
 }
 
@@ -286,7 +252,9 @@ fn histories<'a>(backups: impl IntoIterator<Item = &'a Manifest>) -> Vec<History
     let mut by_cluster: BTreeMap<&str, History<'_>> = BTreeMap::new();
     for manifest in backups {
         let history = by_cluster.entry(manifest.cluster.as_str()).or_default();
-        history.marks.extend_from_slice(&manifest.marks);
+        if !manifest.is_late() {
+            history.marks.extend_from_slice(&manifest.marks);
+        }
         match manifest.content {
             Content::Full { revision } => history.fulls.push(Full { revision, manifest }),
             Content::Changes { after, through } => history.segments.push(Segment {
@@ -298,10 +266,10 @@ fn histories<'a>(backups: impl IntoIterator<Item = &'a Manifest>) -> Vec<History
     }
     let mut histories: Vec<History<'_>> = by_cluster.into_values().collect();
     for history in &mut histories {
-        history.fulls.sort_by_key(|full| full.revision);
+        history.fulls.sort_by_key(|full| order(full.manifest));
         history
             .segments
-            .sort_by_key(|segment| (segment.after, made(segment.manifest)));
+            .sort_by_key(|segment| (segment.after, order(segment.manifest)));
         history.marks.sort_by_key(|mark| (mark.revision, mark.time));
     }
     histories
@@ -326,8 +294,12 @@ impl<'a> History<'a> {
 
     /// The way to a revision. The newest full backup before it is enough to look at: what leads there from an older one
     /// passes it.
-    fn plan(&self, revision: i64) -> Option<RestorePlan<'a>> {
-        let full = self.fulls.iter().rfind(|full| full.revision <= revision)?;
+    fn plan(&self, revision: i64, point: Point) -> Option<RestorePlan<'a>> {
+        let base = self.fulls.iter().rfind(|full| full.revision <= revision)?.revision;
+        // Those of one revision may differ in their users and leases.
+        let copies = || self.fulls.iter().filter(|full| full.revision == base);
+        let earlier = copies().rfind(|full| made(full.manifest) <= point.until());
+        let full = earlier.or_else(|| copies().next())?;
         let (segments, reached) = self.follow(full.revision, revision);
         (reached >= revision).then_some(RestorePlan {
             full: full.manifest,
@@ -358,47 +330,25 @@ impl<'a> History<'a> {
         (way, reached)
     }
 
-    /// The newest revision at a time. It is known if no change is missing until the next mark.
+    /// The newest revision at a time. It is known if nothing has changed until the next mark, or if that is near and no change is missing.
     fn at(&self, time: u64) -> Option<i64> {
         let last = self.marks.iter().rposition(|mark| mark.time <= time)?;
         let mark = self.marks[last];
-        let no_gap = |next: &Mark| self.follow(mark.revision, next.revision).1 >= next.revision;
-        let known = mark.time == time || self.marks.get(last + 1).is_some_and(no_gap);
+        let is_near = |next: &Mark| {
+            let is_soon = next.revision == mark.revision || next.time - mark.time <= MARK_GAP_SECONDS_MAX;
+            is_soon && self.follow(mark.revision, next.revision).1 >= next.revision
+        };
+        let known = mark.time == time || self.marks.get(last + 1).is_some_and(is_near);
         known.then_some(mark.revision)
     }
 
-    /// When each full backup was made, with its revision. Clocks may step: a backup is no older than the one before it,
-    /// and one from the future counts as new, and says nothing about others.
-    fn full_times(&self, now: u64) -> Vec<(u64, i64)> {
-        let mut newest = 0;
-        let times = self.fulls.iter().map(|full| {
-            let made = made(full.manifest);
-            if made > now {
-                return (now, full.revision);
-            }
-            newest = made.max(newest);
-            (newest, full.revision)
-        });
-        times.collect()
-    }
-
-    /// The revision of the oldest full backup that is kept. `counted` is the time and revision of the oldest one that
-    /// the number of full backups keeps.
-    fn oldest_kept(&self, counted: (u64, i64), since: Option<u64>, now: u64) -> Option<i64> {
-        let fulls = self.full_times(now);
-        let by_number = fulls.iter().find(|full| **full >= counted);
-        let by_time = since.and_then(|since| {
-            let first = fulls.iter().position(|(time, _)| *time >= since);
-            let first = first.unwrap_or(fulls.len());
-            // The changes since then may need the full backup before.
-            let before = fulls[..first].last().filter(|(_, revision)| {
-                let later = |segment: &Segment<'_>| segment.through >= *revision && made(segment.manifest) >= since;
-                self.segments.iter().any(later)
-            });
-            before.or(fulls.get(first))
-        });
-        let kept = by_number.into_iter().chain(by_time);
-        kept.map(|(_, revision)| *revision).min()
+    /// The marks that can be restored.
+    fn restorable_marks(&self) -> impl Iterator<Item = Mark> {
+        let (ranges, marks) = (self.ranges(), self.marks.iter().copied());
+        marks.filter(move |mark| {
+            let mut ranges = ranges.iter();
+            ranges.any(|[begin, end]| (begin.revision..=end.revision).contains(&mark.revision))
+        })
     }
 
     /// What can be restored: ranges of revisions, with the times of their ends.
@@ -451,7 +401,7 @@ fn no_backup(backups: &[Manifest], histories: &[History<'_>], point: Point) -> B
     let wanted = match point {
         Point::Latest => "the newest revision".to_owned(),
         Point::Revision(revision) => format!("revision {revision}"),
-        Point::Time(time) => date(time),
+        Point::Time(time) => format!("{}; the nearest times are {}", date(time), nearest(histories, time)),
     };
     BackupError::NoBackup {
         what: format!(
@@ -461,7 +411,18 @@ fn no_backup(backups: &[Manifest], histories: &[History<'_>], point: Point) -> B
     }
 }
 
-pub(crate) fn date(seconds: u64) -> String {
+/// The last time before a time that can be restored, and the first one after it.
+fn nearest(histories: &[History<'_>], time: u64) -> String {
+    let marks = || histories.iter().flat_map(History::restorable_marks);
+    let before = marks().filter(|mark| mark.time < time).max_by_key(|mark| mark.time);
+    let after = marks().filter(|mark| mark.time > time).min_by_key(|mark| mark.time);
+    let named = before.into_iter().chain(after);
+    Vec::from_iter(named.map(|mark| format!("{} (revision {})", date(mark.time), mark.revision))).join(" and ")
+}
+
+/// A time as errors have it.
+#[must_use]
+pub fn date(seconds: u64) -> String {
     if seconds >= DATES_END {
         return format!("{seconds} seconds after 1970");
     }

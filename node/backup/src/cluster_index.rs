@@ -1,10 +1,12 @@
 //! Which keyspaces a cluster had, with their layouts. A restore of all keyspaces reads this instead of listing directories,
 //! so it does not bring back tenants that were dropped.
 //!
-//! An index is written whenever it differs from the one before, and after the backups that it names. It goes only with its history.
+//! An index is written whenever it differs from the one before or that is a day old, and after the backups that it names.
+//! It goes only with its history.
 
-use crate::BackupError;
+use crate::departed::Purge;
 use crate::storage::Storage;
+use crate::{BackupError, RENEWAL_SECONDS};
 use althing_admin::KeyspaceRequest;
 use althing_admin::tenants::{Order, TenantList, state_id};
 use serde::{Deserialize, Serialize};
@@ -27,6 +29,9 @@ pub struct ClusterIndex {
     tenants: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) orders: Vec<Order>,
+    /// The tenants that the cluster has purged, by their UIDs, for as long as they have backups.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub purged: BTreeMap<String, Purge>,
 }
 
 /// A keyspace in an index.
@@ -76,6 +81,7 @@ impl ClusterIndex {
             keyspaces: present,
             tenants: BTreeMap::new(),
             orders: Vec::new(),
+            purged: BTreeMap::new(),
         }
     }
 
@@ -110,6 +116,7 @@ impl ClusterIndex {
             keyspaces: present,
             tenants,
             orders: list.orders.clone(),
+            purged: BTreeMap::new(),
         }
     }
 
@@ -136,7 +143,10 @@ impl ClusterIndex {
     }
 
     /// As [`Self::read`], among those that a cluster has written; `None`: any.
-    pub(crate) async fn read_of(
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub async fn read_of(
         storage: &Storage,
         cluster: Option<&str>,
         until: u64,
@@ -148,6 +158,16 @@ impl ClusterIndex {
             }
         }
         Ok(None)
+    }
+
+    /// Whether the newest index, which has this time, is to be written again although nothing has changed.
+    ///
+    /// # Errors
+    /// If the storage cannot be listed.
+    pub async fn is_old(storage: &Storage, written: u64, now: u64) -> Result<bool, BackupError> {
+        // An expiry rule goes by the storage's clock.
+        let stored = storage.newest(DIRECTORY).await?.unwrap_or(written);
+        Ok(written.min(stored).saturating_add(RENEWAL_SECONDS) <= now)
     }
 
     async fn read_at(storage: &Storage, time: u64) -> Result<Self, BackupError> {

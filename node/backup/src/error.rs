@@ -43,6 +43,14 @@ pub enum BackupError {
         /// The cause, and what to do.
         why: String,
     },
+    /// The storage has backups that those of this keyspace cannot follow.
+    #[error("{object} cannot be written: {why}")]
+    Occupied {
+        /// Their folder.
+        object: String,
+        /// Whose they are, and what to do.
+        why: String,
+    },
     /// An object is not what its manifest says: damaged, cut short, or from another backup.
     #[error("{object} is damaged: {what}; restore another backup")]
     Damaged {

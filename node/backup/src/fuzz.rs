@@ -34,12 +34,13 @@ fn object(input: &[u8]) -> Result<(), BackupError> {
     let record = ObjectRecord {
         name: NAME.to_owned(),
         bytes: object.len() as u64,
+        content_bytes: None,
         sha256: sha256(object),
         changes: (*changes).into(),
     };
     let object = Bytes::copy_from_slice(object);
-    let _ = decode_users(NAME, &record, object.clone(), None);
-    let batch = decode_object(NAME, &record, object, Some(&key()))?;
+    let _ = decode_users(NAME, &record, object.clone(), &[]);
+    let batch = decode_object(NAME, &record, object, &[key()])?;
     assert_eq!(LoadBatch::decode(batch.encode()).ok(), Some(batch));
     Ok(())
 }

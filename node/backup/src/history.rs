@@ -1,19 +1,16 @@
 //! Which cluster's backups a restore takes.
 //!
 //! The backups of one cluster are its history. A location has several after a restore or a recovery, and after a rehearsal that
-//! has kept its source's schedule. The one that began last counts if all others had ended by then. Otherwise nothing here says which is
-//! the original, and a person chooses.
+//! has kept its source's schedule. Nothing here tells a successor from a copy, so a person chooses.
 
 use crate::catalog::date;
 use crate::cluster_index::ClusterIndex;
 use crate::manifest::Manifest;
 use crate::owners::{Folder, Owner};
 use crate::storage::Storage;
-use crate::writers::{self, CONTINUOUS_ALIVE_SECONDS};
-use crate::{BackupError, Revision};
+use crate::{BackupError, Revision, heartbeats};
 use althing_admin::tenants::Order;
-use althing_kv::load::clock_time;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The keyspace that every backup of a whole cluster has.
 pub(crate) const DEFAULT_KEYSPACE: &str = "default";
@@ -21,11 +18,9 @@ pub(crate) const DEFAULT_KEYSPACE: &str = "default";
 /// When a cluster has written, in seconds since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct WritingPeriod {
-    /// When it was restored, if its revisions say so; else `first`.
-    began: u64,
-    /// Decides between histories that began in the same second.
-    newest: Revision,
     first: u64,
+    /// Orders histories that began in the same second.
+    newest: Revision,
     last: u64,
 }
 
@@ -48,33 +43,17 @@ impl Histories {
     }
 
     fn add(&mut self, cluster: &str, time: u64, revision: Revision) {
-        let began = clock_time(revision).map_or(time, |restored| restored.as_secs().min(time));
         let new = WritingPeriod {
-            began,
             newest: revision,
             first: time,
             last: time,
         };
         let period = self.0.entry(cluster.to_owned()).or_insert(new);
         *period = WritingPeriod {
-            began: period.began.min(began),
             newest: period.newest.max(revision),
             first: period.first.min(time),
             last: period.last.max(time),
         };
-    }
-
-    /// Adds when the clusters that are known were alive.
-    pub(crate) async fn add_writers(&mut self, storage: &Storage) -> Result<(), BackupError> {
-        if self.0.len() > 1 {
-            for (_, writer) in writers::read(storage, |_, _| true).await? {
-                if self.0.contains_key(&writer.cluster) {
-                    self.add(&writer.cluster, writer.first, Revision(0));
-                    self.add(&writer.cluster, writer.last, Revision(0));
-                }
-            }
-        }
-        Ok(())
     }
 
     /// Leaves out those that do not fit, unless none does: the restore then has a better error.
@@ -89,17 +68,10 @@ impl Histories {
         if let Some(own) = own.filter(|own| self.0.contains_key(*own)) {
             return Ok(Some(own.to_owned()));
         }
-        let Some((latest, period)) = self.0.iter().max_by_key(|(_, period)| **period) else {
-            return Ok(None);
-        };
-        if self
-            .0
-            .iter()
-            .any(|(cluster, other)| cluster != latest && other.last > period.began)
-        {
-            return Err(self.refusal("several clusters have written here at the same time"));
+        if self.0.len() > 1 {
+            return Err(self.refusal("several clusters have written here, and one may be a rehearsal"));
         }
-        Ok(Some(latest.clone()))
+        Ok(self.0.keys().next().cloned())
     }
 
     /// Checks that a history that a person has named is here.
@@ -133,6 +105,8 @@ pub struct ClusterHistory {
     pub cluster: String,
     /// Its keyspaces.
     pub index: ClusterIndex,
+    /// The names whose tenants have left the cluster since. Those that have no backups any more are left out of the index.
+    pub departed: BTreeSet<String>,
 }
 
 impl ClusterHistory {
@@ -189,27 +163,34 @@ impl ClusterHistory {
         let cluster = if let Some(named) = named {
             histories.named(named)?
         } else {
-            // A cluster may have gone on in any keyspace, and earlier releases write no records of that.
-            let keyspaces = if histories.0.len() > 1 {
-                storage.keyspaces().await?
-            } else {
-                Vec::new()
-            };
-            for keyspace in keyspaces {
-                for backup in storage.list_readable(&keyspace).await?.0.manifests {
-                    if histories.0.contains_key(&backup.cluster) {
-                        histories.add_backup(&backup);
-                    }
-                }
-            }
-            histories.add_writers(storage).await?;
             histories.narrow(|_, first| first <= until);
             histories.choose(None)?.unwrap_or_default()
         };
         // A cluster that was lost during its first backup has only its predecessor's.
         let own = ClusterIndex::read_of(storage, Some(&cluster), until).await?;
         let index = own.map_or(newest, |(_, index)| index);
-        Ok(Some(Self { cluster, index }))
+        let mut history = Self {
+            cluster,
+            index,
+            departed: BTreeSet::new(),
+        };
+        history.leave_out_departed(storage).await?;
+        Ok(Some(history))
+    }
+
+    async fn leave_out_departed(&mut self, storage: &Storage) -> Result<(), BackupError> {
+        let Some((_, newest)) = ClusterIndex::read(storage, u64::MAX).await? else {
+            return Ok(());
+        };
+        let names = self.index.keyspaces.keys().filter(|name| *name != DEFAULT_KEYSPACE);
+        let departed = names.filter(|name| newest.uid(name) != self.index.uid(name));
+        self.departed = departed.cloned().collect();
+        for name in &self.departed {
+            if matches!(self.folder(storage, name).await, Err(BackupError::NoBackup { .. })) {
+                self.index.keyspaces.remove(name);
+            }
+        }
+        Ok(())
     }
 }
 
@@ -226,7 +207,6 @@ pub async fn delete(storage: &Storage, cluster: &str, now: u64) -> Result<usize,
             folders.extend(backup.cluster.eq_ignore_ascii_case(cluster).then(|| backup.folder()));
         }
     }
-    histories.add_writers(storage).await?;
     let cluster = histories.named(cluster)?;
     let refuse = |why: &str| {
         Err(BackupError::NoBackup {
@@ -236,8 +216,14 @@ pub async fn delete(storage: &Storage, cluster: &str, now: u64) -> Result<usize,
     if histories.0.len() == 1 {
         return refuse("is the only one with backups here");
     }
-    if histories.0[&cluster].last + CONTINUOUS_ALIVE_SECONDS > now {
-        return refuse("has written within the last three minutes: stop its backups first");
+    let after_backup = histories.0[&cluster].last + heartbeats::QUIET_SECONDS_MIN;
+    let quiet_from = heartbeats::quiet_from(storage, &cluster).await?.max(after_backup);
+    if quiet_from > now {
+        let why = format!(
+            "may still write: stop its backups first, and wait until {}",
+            date(quiet_from)
+        );
+        return refuse(&why);
     }
     ClusterIndex::delete_of(storage, &cluster).await?;
     for folder in &folders {
@@ -246,9 +232,6 @@ pub async fn delete(storage: &Storage, cluster: &str, now: u64) -> Result<usize,
     for keyspace in storage.keyspaces().await? {
         storage.remove(&crate::owners::record_path(&keyspace, &cluster)).await?;
     }
-    crate::checkpoints::delete_of(storage, &cluster).await?;
-    for (path, _) in writers::read(storage, |writer, _| writer == cluster).await? {
-        storage.remove(&path).await?;
-    }
+    heartbeats::delete_of(storage, &cluster).await?;
     Ok(folders.len())
 }

@@ -5,23 +5,21 @@
 //! clients meanwhile. A backup is a folder of objects, each with one batch:
 //!
 //! ```text
-//! KEYSPACE/full/REVISION/00000000-RANDOM.rows ...       all keys at that revision
-//! KEYSPACE/full/REVISION/RANDOM.users                   users and roles, with the hashes of passwords
-//! KEYSPACE/full/REVISION/manifest.json
-//! KEYSPACE/changes/AFTER-THROUGH/00000000-RANDOM.rows   a segment: the changes after one revision, up to another
-//! KEYSPACE/changes/AFTER-THROUGH/manifest.json
-//! KEYSPACE/changes/AT-AT-TIME/RANDOM.users              users that have changed since then
-//! KEYSPACE/changes/AT-AT-TIME/manifest.json
-//! KEYSPACE/tenants/CLUSTER.json                         whose backups that cluster writes here
-//! KEYSPACE@UID/...                                      the same for a later tenant of the name
-//! _cluster/checkpoints/CLUSTER-KEYSPACE.json            until when the newest backups were current
-//! _cluster/TIME.json                                    the keyspaces of a whole cluster from then on, with their layouts
-//! _cluster/writers/CLUSTER-KEYSPACE.json                when a cluster has written here
+//! KEYSPACE/full/0-REVISION-ID/00000000.rows ...     all keys at that revision
+//! KEYSPACE/full/0-REVISION-ID/users                 users and roles, with the hashes of passwords
+//! KEYSPACE/full/0-REVISION-ID/manifest.json
+//! KEYSPACE/changes/AFTER-THROUGH-ID/...             a segment: the changes after one revision, up to another
+//! KEYSPACE@UID/...                                  the same for a later tenant of the name
+//! _cluster/TIME.json                                the keyspaces of a whole cluster from then on, with their layouts
+//! _heartbeats/CLUSTER-SCOPE/TIME-WRITER-ID.json     until when the newest backups were current
 //! ```
 //!
-//! Revisions have twenty digits, so that names are in their order. The manifest is written last and names the objects: a
-//! folder without one is not a backup, and a later run deletes it. Two programs that save the same revision at once share a
-//! folder and no object, so either manifest is that of a whole backup. A restore loads a full backup and the segments after it, in order.
+//! Revisions have twenty digits, so that names are in their order. No object is written twice. The manifest is written last, and names
+//! the objects, the tenant and the writer: a folder without one is not a backup, and a later run deletes it. A writer's segments follow its
+//! own full backups, and it deletes no other's. A restore loads a full backup and the segments after it, in order, whoever wrote them.
+//!
+//! Format 1 has no ids in its names and no compression, and has tenants, moves and heartbeats in records that it overwrote. One reader
+//! opens both.
 //!
 //! Changes of users have no revision. After each segment, a backup looks whether the users have changed. If so, it writes a
 //! segment that begins and ends at the same revision, and has the users alone.
@@ -36,16 +34,17 @@
 //! Not here: the terminal, and when a backup is due (`althing`, `althing-plan`).
 
 pub mod catalog;
-pub mod checkpoints;
 pub mod checksum;
 pub mod cluster_index;
+pub mod departed;
 mod error;
 pub mod format;
 #[doc(hidden)]
 pub mod fuzz;
+pub mod heartbeats;
 pub mod history;
 pub mod manifest;
-pub mod moves;
+mod moves;
 pub mod owners;
 pub mod source;
 pub mod storage;
@@ -53,7 +52,6 @@ pub mod target;
 pub mod tls;
 mod users;
 pub mod work;
-pub mod writers;
 
 pub use althing_kv::load::{BATCH_BYTES, Change, LeaseRow, LoadBatch};
 pub use althing_kv::ops::{KeyValue as Row, LeaseId, Revision};
@@ -62,6 +60,10 @@ pub use source::Source;
 pub use target::Target;
 pub use users::{LoginNeed, Users};
 
-/// Bytes of an object before it is encrypted, but for a single change that is larger: a request to S3 takes some ten
+/// Bytes of an object before it is compressed, but for a single change that is larger: a request to S3 takes some ten
 /// milliseconds whatever its size, and a few objects must fit into a small pod.
 pub const OBJECT_BYTES: usize = 8 << 20;
+
+/// Seconds after which a backup or an index is written again although nothing has changed, so that a bucket's expiry rule leaves a
+/// recent one. Less than a day, so that each run of a daily schedule does.
+pub(crate) const RENEWAL_SECONDS: u64 = 23 * 60 * 60;

@@ -4,47 +4,33 @@
 use crate::catalog::Point;
 use crate::manifest::Manifest;
 use crate::storage::Storage;
-use crate::{BackupError, Revision, writers};
-use serde::{Deserialize, Serialize};
+use crate::{BackupError, Revision};
+use serde::Deserialize;
 use std::collections::BTreeSet;
 
 const FORMAT: u32 = 1;
 
-/// The moves of a folder's tenant into one cluster. Only that cluster writes it.
-#[derive(Default, Serialize, Deserialize)]
+/// The moves of a folder's tenant into one cluster, beside backups of format 1.
+#[derive(Deserialize)]
 struct MoveRecord {
-    format: u32,
     revisions: BTreeSet<i64>,
 }
 
-fn record_path(folder: &str, cluster: &str) -> String {
+pub(crate) fn record_path(folder: &str, cluster: &str) -> String {
     format!("{folder}/moves/{cluster}.json")
 }
 
-async fn read(storage: &Storage, folder: &str, cluster: &str) -> Result<MoveRecord, BackupError> {
-    let record = storage.find_record(&record_path(folder, cluster), FORMAT).await?;
-    Ok(record.unwrap_or_default())
-}
-
-/// Records that the tenant of a folder has arrived in a cluster at this revision. `name` is the one that it is saved under.
-///
-/// # Errors
-/// If the storage refuses.
-pub async fn record(
-    storage: &Storage,
-    name: &str,
-    folder: &str,
-    cluster: &str,
-    revision: Revision,
-) -> Result<(), BackupError> {
-    let mut record = read(storage, folder, cluster).await?;
-    if record.revisions.insert(revision.0) {
-        writers::forget(storage, cluster, name).await?;
-        record.format = FORMAT;
-        let json = serde_json::to_vec(&record).expect("invariant: a record has text keys");
-        storage.write(&record_path(folder, cluster), json.into()).await?;
+/// The revisions at which the tenant of these backups has arrived in a cluster.
+pub(crate) async fn read(storage: &Storage, folder: &str, backups: &[Manifest]) -> Result<BTreeSet<i64>, BackupError> {
+    let tenants = backups.iter().filter_map(Manifest::tenant);
+    let mut moves = BTreeSet::from_iter(tenants.flat_map(|tenant| &tenant.moves).copied());
+    let unmarked = backups.iter().filter(|backup| backup.origin().is_none());
+    for cluster in BTreeSet::from_iter(unmarked.map(|backup| &backup.cluster)) {
+        let path = record_path(folder, cluster);
+        let record = storage.find_record::<MoveRecord>(&path, FORMAT).await?;
+        moves.extend(record.into_iter().flat_map(|record| record.revisions));
     }
-    Ok(())
+    Ok(moves)
 }
 
 /// Leaves out the backups that a move separates from the point.
@@ -54,11 +40,10 @@ pub(crate) async fn narrow(
     backups: &mut Vec<Manifest>,
     point: Point,
 ) -> Result<(), BackupError> {
-    let clusters = BTreeSet::from_iter(backups.iter().map(|backup| backup.cluster.clone()));
-    let mut moves = BTreeSet::new();
-    for cluster in clusters.iter().filter(|_| clusters.len() > 1) {
-        moves.extend(read(storage, folder, cluster).await?.revisions);
+    if backups.iter().all(|backup| backup.cluster == backups[0].cluster) {
+        return Ok(());
     }
+    let moves = read(storage, folder, backups).await?;
     let is_made = |backup: &&Manifest| match point {
         Point::Time(time) => backup.marks.first().is_some_and(|mark| mark.time <= time),
         Point::Latest | Point::Revision(_) => true,
@@ -85,12 +70,16 @@ mod tests {
         let storage = Storage::open(directory.path().to_str().unwrap()).unwrap();
         let first = r#"{"format":1,"revisions":[100]}"#;
         storage.write("blue/moves/b.json", first.into()).await.unwrap();
-        record(&storage, "blue", "blue", "a", Revision(200)).await.unwrap();
         let backup = |(cluster, revision): (&str, i64)| -> Manifest {
-            let fields = json!({
+            let mut fields = json!({
                 "format": 1, "keyspace": "blue", "cluster": cluster, "content": {"full": {"revision": revision}},
                 "marks": [{"time": revision * 10, "revision": revision}], "objects": [],
             });
+            if revision == 200 {
+                let tenant = json!({"name": "blue", "uid": "a-2", "moves": [200]});
+                fields["origin"] = json!({"id": "1-1", "writer": {"name": "daily"}, "tenant": tenant});
+                fields["format"] = 2.into();
+            }
             serde_json::from_value(fields).unwrap()
         };
         for (point, expected) in [

@@ -1,7 +1,7 @@
 //! Which tenant a folder of backups belongs to.
 //!
 //! The first tenant of a name has the folder `NAME`, and each later one `NAME@UID`. What one cluster writes into a folder is of one
-//! tenant, which a record beside the backups names. Without a record, it is the tenant of the keyspace that was saved last.
+//! tenant, which the manifests name. In format 1, a record beside them does. Without a record, it is the tenant of the keyspace that was saved last.
 
 use crate::BackupError;
 use crate::catalog::date;
@@ -10,14 +10,13 @@ use crate::source::Head;
 use crate::storage::Storage;
 use crate::work::backup::is_successor;
 use althing_admin::tenants::{parse_state_id, state_id};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 const FORMAT: u32 = 1;
 
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 struct OwnerRecord {
-    format: u32,
     uid: String,
 }
 
@@ -86,31 +85,13 @@ async fn recorded(storage: &Storage, folder: &str, cluster: &str) -> Result<Opti
     Ok(record.map(|record| record.uid))
 }
 
-/// Records whose backups a cluster writes into a folder.
-///
-/// # Errors
-/// If the storage refuses.
-pub async fn record(storage: &Storage, folder: &str, cluster: &str, uid: &str) -> Result<(), BackupError> {
-    let record = OwnerRecord {
-        format: FORMAT,
-        uid: uid.to_owned(),
-    };
-    let json = serde_json::to_vec(&record).expect("invariant: a record has text keys");
-    storage.write(&record_path(folder, cluster), json.into()).await
-}
-
-/// The folder into which a tenant's backups of this name go. A cluster that is foreign to the location gets `name` and no record,
+/// The folder into which a tenant's backups of this name go. A cluster that is foreign to the location gets `name`,
 /// and its backup is refused there.
 ///
 /// # Errors
 /// If the storage refuses.
 pub async fn claim(storage: &Storage, name: &str, uid: &str, head: &Head) -> Result<String, BackupError> {
     let (cluster, later) = (head.cluster.as_str(), later_folder(name, uid));
-    for folder in [&later, name] {
-        if recorded(storage, folder, cluster).await?.as_deref() == Some(uid) {
-            return Ok(folder.to_owned());
-        }
-    }
     let owner = Owner::new(uid).at(cluster, head.keyspace_id.unwrap_or_default());
     let first = Folder::read(storage, name).await?;
     let folder = if !Folder::read(storage, &later).await?.histories.is_empty() {
@@ -133,7 +114,6 @@ pub async fn claim(storage: &Storage, name: &str, uid: &str, head: &Head) -> Res
     } else {
         return Ok(name.to_owned());
     };
-    record(storage, folder, cluster, uid).await?;
     Ok(folder.to_owned())
 }
 
@@ -152,15 +132,20 @@ impl Folder {
         let (fulls, mut unreadable) = storage.list_kinds(name, &["full"]).await?;
         let mut histories = BTreeMap::<String, History>::new();
         for full in fulls.manifests {
-            let history = histories.entry(full.cluster).or_default();
+            let history = histories.entry(full.cluster.clone()).or_default();
+            if let Some(tenant) = full.tenant() {
+                history.recorded = Some(tenant.uid.clone());
+            }
             history.keyspace_ids.push(full.keyspace_id);
-            history.since = history.since.or(full.marks.first().map(|mark| mark.time));
+            let times = full.marks.iter().map(|mark| mark.time);
+            history.since = times.chain(history.since).min();
         }
         for file in storage.names(&format!("{name}/tenants")).await? {
             if let Some(cluster) = file.strip_suffix(".json")
                 && let Some(uid) = recorded(storage, name, cluster).await?
             {
-                histories.entry(cluster.to_owned()).or_default().recorded = Some(uid);
+                let history = histories.entry(cluster.to_owned()).or_default();
+                history.recorded.get_or_insert(uid);
             }
         }
         Ok(Self {
@@ -198,7 +183,7 @@ impl Folder {
         id: u32,
     ) -> Result<Option<Self>, BackupError> {
         let first = Self::read(storage, name).await?;
-        // Later tenants' folders are found by a listing of the whole location, and exist only beside a first one.
+        // Later tenants' folders take a listing of the whole location. Without a first one, the caller finds them by their UIDs.
         if first.histories.is_empty() || first.has_keyspace(cluster, id) {
             return Ok(Some(first).filter(|first| first.has_keyspace(cluster, id)));
         }
@@ -303,7 +288,7 @@ impl Folder {
             .is_some_and(|history| history.keyspace_ids.contains(&Some(id)))
     }
 
-    fn has_backups(&self) -> bool {
+    pub(crate) fn has_backups(&self) -> bool {
         self.histories.values().any(|history| !history.keyspace_ids.is_empty())
     }
 

@@ -2,60 +2,59 @@
 
 mod check;
 mod cluster;
+mod follower;
 mod follower_status;
+mod heartbeat;
 mod queue;
-mod writer;
 
-use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use althing_admin::transfer::TransferReport;
-use althing_backup::Source;
-use althing_backup::catalog::Retention;
 use althing_backup::format::Key;
-use althing_backup::history;
-use althing_backup::manifest::{Manifest, Mark};
-use althing_backup::owners::{self, Folder};
+use althing_backup::heartbeats::SavedKeyspace;
+use althing_backup::manifest::{Manifest, Mark, Tenant, Writer};
 use althing_backup::source::Head;
 use althing_backup::source::etcd::EtcdSource;
 use althing_backup::storage::Storage;
 use althing_backup::work::Report;
-use althing_backup::work::backup::{Backups, FullBackupTurns, Rhythm};
-use althing_backup::writers::BackupWriter;
+use althing_backup::work::backup::{Backups, FullBackupTurns};
+use althing_backup::{Source, departed, history, owners};
 use tracing::{info, warn};
 
 pub use self::check::{CheckScope, check};
 pub(crate) use self::cluster::needs_backup;
-use self::follower_status::FollowerStatus;
-use self::writer::{announce, announce_regularly, checkpoint, checkpoint_regularly};
 use crate::endpoints::Endpoints;
 use crate::error::TransferError;
 use crate::frontend::Frontend;
-use crate::location::{BackupLocation, read_key};
+use crate::location::{BackupLocation, some_of};
 
-/// Time between two looks of a follower at its key file: less than between two segments, so that few get the old key.
-const KEY_POLL: Duration = Duration::from_secs(2);
-/// Time between two looks of a follower at a keyspace's oldest backup, which other programs may delete.
-const OLDEST_POLL: Duration = Duration::from_secs(600);
-/// For how long a follower that has failed looks whether its keyspace was replaced.
-const SUCCESSOR_WAIT: Duration = Duration::from_secs(5);
 /// What a person has to know of a backup that lacks the users.
 const WITHOUT_USERS: &str =
     "its users are not saved: that takes a user with the role root (--user), and a cluster of Althing";
-
-/// The most keyspaces that the warning about those without a backup names.
-const LEFT_OUT_NAMES_MAX: usize = 5;
 
 /// What to save, and where.
 pub struct BackupRequest {
     /// Where.
     pub location: BackupLocation,
-    /// All keyspaces with their layouts, also later ones, and not only that of the endpoints.
-    pub all_keyspaces: bool,
+    /// Which keyspaces.
+    pub scope: BackupScope,
     /// How much.
     pub mode: BackupMode,
-    /// What stays of earlier backups; `None`: everything.
-    pub retention: Option<Retention>,
+    /// Between two full backups, if changes are saved.
+    pub full_every: Duration,
+    /// Whose backups they are, and what stays of its earlier ones.
+    pub writer: Writer,
+}
+
+/// Which keyspaces are saved.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum BackupScope {
+    /// That of the endpoints.
+    Keyspace,
+    /// All with their layouts, also later ones.
+    Cluster,
+    /// The same. If there is only one, the report is about that.
+    Unnamed,
 }
 
 /// How much is saved.
@@ -74,8 +73,6 @@ pub enum BackupMode {
 pub struct BackupSchedule {
     /// Between two incremental backups.
     pub every: Duration,
-    /// Between two full ones.
-    pub full_every: Duration,
     /// Serves its report meanwhile.
     pub status_port: Option<u16>,
 }
@@ -97,36 +94,43 @@ pub async fn delete_history(url: &str, cluster: &str) -> Result<TransferReport, 
     })
 }
 
+/// Deletes all backups of a tenant in a location.
+pub async fn delete_tenant(url: &str, uid: &str) -> Result<TransferReport, TransferError> {
+    let deleted = departed::delete(&Storage::connect(url).await?, uid).await?;
+    Ok(TransferReport {
+        summary: format!("{deleted} backups of tenant {uid} are deleted from {url}"),
+        tenant: Some(uid.to_owned()),
+        deleted: Some(deleted),
+        ..TransferReport::default()
+    })
+}
+
 /// Warns that a backup of the keyspace `saved` leaves the cluster's other `keyspaces` out.
 pub fn warn_of_left_out(saved: &str, keyspaces: impl IntoIterator<Item = String>) {
     let is_left_out = |name: &String| name != saved;
     let others: std::collections::BTreeSet<String> = keyspaces.into_iter().filter(is_left_out).collect();
-    let mut names = Vec::from_iter(others.iter().take(LEFT_OUT_NAMES_MAX).cloned()).join(", ");
-    if others.len() > LEFT_OUT_NAMES_MAX {
-        names += &format!(" and {} more", others.len() - LEFT_OUT_NAMES_MAX);
-    }
     if !others.is_empty() {
+        let names = some_of(&Vec::from_iter(others));
         warn!(
             "this saves only the keyspace {saved}, and leaves out {names}\n  add --all-keyspaces, or choose one with --keyspace"
         );
     }
 }
 
-/// Carries the request out. A continuous backup ends only if it fails.
+/// Carries the request out. A continuous backup ends only if it cannot begin, or its key changes.
 pub async fn run(
     request: &BackupRequest,
     mut endpoints: Endpoints,
     frontend: &dyn Frontend,
 ) -> Result<TransferReport, TransferError> {
-    let (storage, key) = (Storage::connect(&request.location.url).await?, request.location.key()?);
-    if request.all_keyspaces && endpoints.has_clients() != endpoints.has_admins() {
+    let is_of_all = request.scope != BackupScope::Keyspace;
+    if is_of_all && endpoints.has_clients() != endpoints.has_admins() {
         return Err(TransferError::refusal(
-            "--all-keyspaces lists them at the admin ports, and reads them at the client ports\n  name both: --admin and --endpoint",
+            "all keyspaces are listed at the admin ports, and read at the client ports\n  \
+             name both: --admin and --endpoint. Or save one with --keyspace, which is `default` for an etcd",
         ));
     }
-    if !request.all_keyspaces && !endpoints.is_named {
-        warn_of_left_out(&endpoints.keyspace, endpoints.keyspaces().await);
-    }
+    let (storage, keys) = (Storage::connect(&request.location.url).await?, request.location.keys()?);
     let name = request.location.name.as_ref().unwrap_or(&endpoints.keyspace).clone();
     // A tenant's port must not fill the backups of `default`.
     endpoints.is_named |= name == endpoints.keyspace;
@@ -134,25 +138,35 @@ pub async fn run(
         turns: FullBackupTurns::default(),
         request,
         storage: &storage,
-        key: key.as_ref(),
+        key: keys.first(),
         frontend,
     };
     if let BackupMode::Continuous(schedule) = request.mode {
-        return Err(run.continuously(&endpoints, &name, schedule).await);
+        return Err(run
+            .continuously(&endpoints, (!is_of_all).then_some(name.as_str()), schedule)
+            .await);
     }
-    if request.all_keyspaces {
+    if is_of_all {
         return cluster::save(&run, &endpoints).await;
     }
     let Saved { mut report, head } = run.save(endpoints.source().await?, &endpoints, &name).await?;
-    let mark = Mark {
+    let saved = Mark {
         time: now(),
         revision: head.revision.0,
     };
-    let marks = [(head.keyspace_id.unwrap_or_default(), mark)].into();
-    if checkpoint(&storage, &head.cluster, Some(&name), &marks).await {
-        report.until = Some(mark.time);
+    let id = head.keyspace_id.unwrap_or_default();
+    let keyspaces = [(
+        id,
+        SavedKeyspace {
+            name: name.clone(),
+            saved,
+        },
+    )]
+    .into();
+    let oldest = report.from;
+    if let Some(conflict) = run.end_run(&head.cluster, Some(&name), keyspaces, oldest).await {
+        (report.until, report.conflict) = (Some(saved.time), conflict);
     }
-    report.conflict = announce(&storage, &BackupWriter::of_keyspace(head.cluster, &name)).await;
     Ok(report)
 }
 
@@ -177,7 +191,7 @@ struct Saved {
 struct Connected {
     source: EtcdSource,
     head: Head,
-    uid: Option<String>,
+    tenant: Option<Tenant>,
     folder: String,
 }
 
@@ -206,44 +220,13 @@ pub(crate) fn warn_of_lost_keys(source: &dyn Source) {
 }
 
 impl BackupRun<'_> {
-    /// Returns why it has ended.
-    async fn continuously(&self, endpoints: &Endpoints, name: &str, schedule: BackupSchedule) -> TransferError {
-        let is_of_all = self.request.all_keyspaces;
-        let status = match FollowerStatus::start(schedule.status_port, is_of_all).await {
-            Ok(status) => status,
-            Err(error) => return error,
-        };
-        let writer = async || {
-            if is_of_all {
-                return cluster::writer(endpoints).await;
-            }
-            let head = endpoints.source().await?.head().await?;
-            Ok(BackupWriter::of_keyspace(head.cluster, name))
-        };
-        let (scope, key_file) = ((!is_of_all).then_some(name), self.request.location.key_file.as_deref());
-        loop {
-            let ended = tokio::select! {
-                () = endpoints.renewal() => {
-                    info!("connects again, with the renewed certificates");
-                    continue;
-                }
-                ended = cluster::follow(self, endpoints, schedule, &status), if is_of_all => ended,
-                ended = self.follow(endpoints, name, None, schedule, &status), if !is_of_all => ended,
-                ended = announce_regularly(self.storage, &status, &writer) => ended,
-                ended = checkpoint_regularly(self.storage, &status, scope, schedule.every) => ended,
-                changed = key_change(key_file, self.key, KEY_POLL) => Err(changed),
-            };
-            if let Err(error) = ended {
-                return error;
-            }
-        }
-    }
-
-    fn backups<'a>(&'a self, source: &'a dyn Source, keyspace: &'a str, report: Report<'a>) -> Backups<'a> {
+    fn backups<'a>(&'a self, connected: &'a Connected, report: Report<'a>) -> Backups<'a> {
         Backups {
-            source,
+            source: &connected.source,
             storage: self.storage,
-            keyspace,
+            keyspace: &connected.folder,
+            tenant: connected.tenant.as_ref(),
+            writer: &self.request.writer,
             key: self.key,
             now: &now,
             report,
@@ -270,115 +253,57 @@ impl BackupRun<'_> {
             Some(uid) => owners::claim(self.storage, name, uid, &head).await?,
             None => name.to_owned(),
         };
-        if uid.is_some()
-            && let Some(revision) = source.moved_in().await?
-        {
-            althing_backup::moves::record(self.storage, name, &folder, &head.cluster, revision).await?;
-        }
+        let tenant = match uid {
+            Some(uid) => Some(Tenant {
+                // With --name and without --keyspace, only the address says which keyspace it is.
+                name: if endpoints.is_named { &endpoints.keyspace } else { name }.to_owned(),
+                uid,
+                moves: source.moved_in().await?.iter().map(|revision| revision.0).collect(),
+            }),
+            None => None,
+        };
         Ok(Connected {
             source,
             head,
-            uid,
+            tenant,
             folder,
         })
     }
 
-    /// Saves the changes of one keyspace until that fails, or a rollback or the next tenant of its name replaces it.
-    /// With `listed`, it saves only the keyspace of that id.
-    async fn follow(
-        &self,
-        endpoints: &Endpoints,
-        name: &str,
-        listed: Option<u32>,
-        schedule: BackupSchedule,
-        status: &FollowerStatus,
-    ) -> Result<(), TransferError> {
-        let Connected {
-            source, head, folder, ..
-        } = self.identify(endpoints.source().await?, endpoints, name).await?;
-        let id = head.keyspace_id.or(listed).unwrap_or_default();
-        if listed.is_some_and(|listed| listed != id) {
-            return Err(TransferError::new(
-                "a member serves another keyspace of this name than the cluster lists, as just after a restore"
-                    .to_owned(),
-            ));
-        }
-        let meter = self.frontend.meter("backing up");
-        lacks_users(&source).await?;
-        info!(
-            "writes what changes in {} to {}, until Ctrl-C",
-            endpoints.keyspace, self.request.location.url
-        );
-        let rhythm = Rhythm {
-            segment: schedule.every,
-            full_seconds: schedule.full_every.as_secs(),
-            retention: self.request.retention,
-        };
-        status.state().cluster.clone_from(&head.cluster);
-        let has_backup = tokio::sync::Notify::new();
-        let warn = |warning: &str| warn!("{warning}");
-        let saved = |mark| {
-            has_backup.notify_one();
-            if status.state().save(id, mark) {
-                warn_of_lost_keys(&source);
-            }
-        };
-        let watch_oldest = async {
-            loop {
-                has_backup.notified().await;
-                if let Some(since) = Folder::read(self.storage, &folder)
-                    .await
-                    .ok()
-                    .and_then(|folder| folder.since(&head.cluster))
-                {
-                    status.state().from.insert(id, since);
-                    tokio::time::sleep(OLDEST_POLL).await;
-                }
-            }
-        };
-        let backups = self.backups(&source, &folder, &*meter);
-        let ended = tokio::select! {
-            ended = backups.follow(&self.turns, rhythm, &warn, &saved) => ended,
-            never = watch_oldest => never,
-        };
-        let present = async { endpoints.source().await.ok()?.head().await.ok() };
-        let present = tokio::time::timeout(SUCCESSOR_WAIT, present).await.ok().flatten();
-        if present.is_some_and(|present| present.cluster == head.cluster && present.keyspace_id != head.keyspace_id) {
-            status.state().retain(|other| other != id);
-            return Ok(());
-        }
-        Ok(ended?)
-    }
-
     /// Saves one keyspace once.
     async fn save(&self, source: EtcdSource, endpoints: &Endpoints, name: &str) -> Result<Saved, TransferError> {
-        let (url, retention) = (&self.request.location.url, self.request.retention);
-        let Connected {
-            source,
-            mut head,
-            uid,
-            folder,
-        } = self.identify(source, endpoints, name).await?;
+        let (url, writer) = (&self.request.location.url, &self.request.writer);
+        let connected = self.identify(source, endpoints, name).await?;
+        let (source, mut head) = (&connected.source, connected.head.clone());
         let meter = self.frontend.meter("backing up");
-        let lacks_users = lacks_users(&source).await?;
-        let backups = self.backups(&source, &folder, &*meter);
+        let lacks_users = lacks_users(source).await?;
+        let backups = self.backups(&connected, &*meter);
         let mut stored = backups.stored().await?;
         stored.unreadable().iter().for_each(|backup| warn!("{backup}"));
+        let is_of_changes = self.request.mode == BackupMode::Changes;
+        // Changes that name no writer and no retention go with the full backup that they follow.
+        let joined = stored.unnamed_writer();
+        let joined = joined.filter(|_| is_of_changes && *writer == Writer::new(None, None));
+        let backups = Backups {
+            writer: joined.as_ref().unwrap_or(writer),
+            ..backups
+        };
         let mut report = TransferReport::default();
-        if self.request.mode == BackupMode::Changes {
+        if is_of_changes {
             head.revision = backups.changes(&mut stored).await?;
-        } else {
+        }
+        if !is_of_changes || backups.is_full_due(&stored, self.request.full_every.as_secs()).await? {
             let written = backups.full(&mut stored).await?;
             (head.revision, head.keyspace_id) = (written.content.through(), written.keyspace_id);
             (report.changes, report.bytes) = Some(size(&written)).unzip();
             report.keyspace_ids.extend(written.keyspace_id);
         }
-        warn_of_lost_keys(&source);
-        if let Some([oldest, newest]) = stored.window(retention, now()) {
+        warn_of_lost_keys(source);
+        if let Some([oldest, newest]) = stored.window(backups.writer, now()) {
             (report.from, report.until) = (Some(oldest.time), Some(newest.time));
         }
-        let deleted = match retention {
-            Some(retention) => backups.expire(stored, retention).await.unwrap_or_else(|error| {
+        let deleted = match writer.retention {
+            Some(_) => backups.expire(stored).await.unwrap_or_else(|error| {
                 warn!("the backup is saved, but older ones are not deleted: {error}");
                 report.delete_failed = Some(true);
                 Vec::new()
@@ -393,8 +318,8 @@ impl BackupRun<'_> {
             summary,
             place: Some(url.clone()),
             name: Some(name.to_owned()),
-            folder: Some(folder),
-            tenant: uid,
+            folder: Some(connected.folder.clone()),
+            tenant: connected.tenant.as_ref().map(|tenant| tenant.uid.clone()),
             history: Some(head.cluster.clone()),
             revision: Some(head.revision.0),
             users_missing: lacks_users,
@@ -406,52 +331,10 @@ impl BackupRun<'_> {
     }
 }
 
-/// Ends when the file has another key than the one in use. Other programs write full backups with the new key then, and
-/// a restore of those cannot read segments with the old one.
-async fn key_change(file: Option<&Path>, used: Option<&Key>, poll: Duration) -> TransferError {
-    // A pipe cannot be read twice.
-    let Some((file, used)) = file.filter(|file| file.is_file()).zip(used) else {
-        return std::future::pending().await;
-    };
-    loop {
-        tokio::time::sleep(poll).await;
-        // A file without a key may be half written, and no other program can use it either.
-        if let Ok(found) = read_key(file)
-            && found.id != used.id
-        {
-            return TransferError::new(format!(
-                "the key in {} has changed\n  run the command again: it goes on with the new key",
-                file.display()
-            ));
-        }
-    }
-}
-
 /// Keys and changes of a backup, and its bytes.
 #[must_use]
 pub fn size(manifest: &Manifest) -> (u64, u64) {
     let changes = manifest.objects.iter().map(|object| object.changes).sum();
     let bytes = manifest.objects.iter().map(|object| object.bytes).sum();
     (changes, bytes)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_follower_ends_when_its_key_file_has_another_key() {
-        let folder = tempfile::tempdir().unwrap();
-        let (path, poll) = (folder.path().join("key"), Duration::from_millis(1));
-        let (old, new) = ("11".repeat(32), "22".repeat(32));
-        let used = Key::parse(&old).unwrap();
-        for same in [old.as_str(), "half a key"] {
-            std::fs::write(&path, same).unwrap();
-            let change = key_change(Some(path.as_path()), Some(&used), poll);
-            assert!(tokio::time::timeout(poll * 20, change).await.is_err(), "{same}");
-        }
-        std::fs::write(&path, new).unwrap();
-        let said = key_change(Some(path.as_path()), Some(&used), poll).await.to_string();
-        assert!(said.contains("has changed"), "{said}");
-    }
 }

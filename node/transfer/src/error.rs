@@ -29,6 +29,8 @@ pub(crate) enum FailureKind {
     /// It was interrupted, or has lost its source. A load that can be resumed stays.
     Resumable,
     Unreachable(Unreachable),
+    /// The storage does not respond, or refuses.
+    Storage,
     Other,
 }
 
@@ -91,6 +93,8 @@ impl From<BackupError> for TransferError {
             FailureKind::Refusal
         } else if matches!(error, BackupError::Read { .. }) {
             FailureKind::Resumable
+        } else if matches!(error, BackupError::Storage { .. }) {
+            FailureKind::Storage
         } else {
             FailureKind::Other
         };

@@ -7,6 +7,7 @@ mod rollback;
 use althing_admin::tenants::{TenantList, TenantPhase};
 use althing_admin::transfer::TransferReport;
 use althing_backup::catalog::Point;
+use althing_backup::cluster_index::ClusterIndex;
 use althing_backup::format::Key;
 use althing_backup::owners::Folder;
 use althing_backup::storage::Storage;
@@ -20,7 +21,7 @@ use crate::destination::{self, Destination, Origin};
 use crate::endpoints::Endpoints;
 use crate::error::TransferError;
 use crate::frontend::Frontend;
-use crate::location::BackupLocation;
+use crate::location::{BackupLocation, some_of};
 use crate::stages::StageGuard;
 
 /// What to restore.
@@ -49,6 +50,8 @@ pub enum RestoreScope {
     Keyspace,
     /// All keyspaces of a cluster without keys.
     Cluster,
+    /// The same, or `default` if the location has nothing else.
+    Unnamed,
     /// The keyspace of the endpoints, in the place of its keys.
     Rollback(RollbackOrder),
 }
@@ -71,21 +74,29 @@ pub async fn run(
     endpoints.check_loadable()?;
     let (stages, point) = (&StageGuard::new(frontend), request.point);
     let restore = async {
-        let (storage, key) = (Storage::connect(&request.location.url).await?, request.location.key()?);
+        let (storage, keys) = (Storage::connect(&request.location.url).await?, request.location.keys()?);
         let run = RestoreRun {
             request,
             storage: &storage,
-            key: key.as_ref(),
+            keys: &keys,
             stages,
         };
         match &request.scope {
             RestoreScope::Cluster => cluster::restore(&run, endpoints, point).await,
             RestoreScope::Rollback(order) => rollback::roll_back(&run, endpoints, point, order).await,
-            RestoreScope::Keyspace => {
-                let list = destination::tenants_for_one(endpoints).await?;
-                let folder = folders::named(request, &storage, &list, &endpoints.keyspace).await?;
-                run.restore(endpoints, &list, &folder, point, request.history.as_deref())
-                    .await
+            RestoreScope::Keyspace => run.restore_one(endpoints).await,
+            RestoreScope::Unnamed => {
+                let is_for_one =
+                    matches!(point, Point::Revision(_)) || !request.prefix.is_empty() || request.tenant.is_some();
+                if request.location.means_cluster(&storage, is_for_one).await? {
+                    return cluster::restore(&run, endpoints, point).await;
+                }
+                let mut others = endpoints.keyspaces().await;
+                others.retain(|name| *name != endpoints.keyspace);
+                if !others.is_empty() {
+                    warn!("there are no backups of {} here", some_of(&others));
+                }
+                run.restore_one(endpoints).await
             }
         }
     };
@@ -96,7 +107,7 @@ pub async fn run(
 struct RestoreRun<'a> {
     request: &'a RestoreRequest,
     storage: &'a Storage,
-    key: Option<&'a Key>,
+    keys: &'a [Key],
     stages: &'a StageGuard<'a>,
 }
 
@@ -105,11 +116,46 @@ impl RestoreRun<'_> {
         Restoration {
             storage: self.storage,
             keyspace: folder.name(),
-            key: self.key,
+            keys: self.keys,
             prefix: self.request.prefix.clone().into(),
             report,
             note: &|_| {},
         }
+    }
+
+    async fn restore_one(&self, endpoints: &Endpoints) -> Result<TransferReport, TransferError> {
+        let (request, list) = (self.request, destination::tenants_for_one(endpoints).await?);
+        let folder = folders::named(request, self.storage, &list, &endpoints.keyspace).await?;
+        self.restore(endpoints, &list, &folder, request.point, request.history.as_deref())
+            .await
+    }
+
+    /// Refuses to give a tenant the keys of an earlier one of its name, unless a person has named that. `found` is their cluster.
+    async fn check_predecessor(
+        &self,
+        list: &TenantList,
+        keyspace: &str,
+        folder: &Folder,
+        found: &str,
+    ) -> Result<(), TransferError> {
+        // One that is closed has been declared for this restore.
+        let successor = list
+            .named(keyspace)
+            .filter(|tenant| tenant.phase != TenantPhase::Loading);
+        let former = folders::restored_uid(folder, found, list, keyspace).filter(|_| self.request.tenant.is_none());
+        let Some((successor, former)) = successor.zip(former) else {
+            return Ok(());
+        };
+        let was_here = folder.uid(&list.cluster).as_ref() == Some(&former);
+        let index = ClusterIndex::read_of(self.storage, Some(found), u64::MAX).await?;
+        if was_here || index.is_some_and(|(_, index)| index.purged.contains_key(&former)) {
+            return Err(TransferError::refusal(format!(
+                "these backups are of tenant {former}, which is purged or has moved, and {keyspace} is now tenant {}; nothing was \
+                 changed\n  if the keys are not another customer's, name their tenant: --tenant {former}, or the field savedTenant",
+                successor.uid
+            )));
+        }
+        Ok(())
     }
 
     async fn restore(
@@ -130,7 +176,8 @@ impl RestoreRun<'_> {
             ..RestoreOptions::default()
         };
         let (found, need) = reader.find(point, options).await?;
-        let mut origin = Origin {
+        self.check_predecessor(list, keyspace, folder, &found).await?;
+        let origin = Origin {
             description: format!(
                 "the backups {:?} in {}, keys {:?}, {point:?} of {found}",
                 folder.name(),
@@ -142,18 +189,6 @@ impl RestoreRun<'_> {
             needs_login: destination::check_login(&endpoints.target()?, need, request.no_login_needed).await?,
         };
         (options.history, options.skips_history) = (Some(found.as_str()), true);
-        // With its UID, the credentials of a tenant that this cluster has purged would open the name's next one.
-        let successor = list
-            .named(keyspace)
-            .filter(|tenant| tenant.phase != TenantPhase::Loading);
-        if let Some(successor) = successor.filter(|_| request.tenant.is_none() && found == list.cluster)
-            && let Some(purged) = origin.uid.take()
-        {
-            warn!(
-                "copies the keys of the purged tenant {purged} into tenant {}",
-                successor.uid
-            );
-        }
         let (destination, place) = Destination::open::<RestorePosition>(endpoints, list, self.stages, origin).await?;
         if let Some(place) = &place {
             info!(

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a failing step is the test's failure")]
 
 use crate::local::{Harness, yaml};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 const PORT: u16 = 29_379;
@@ -47,13 +48,19 @@ fn a_keyspace_is_backed_up_restored_exported_and_imported() {
     assert!(said.contains("again has the keys of default at revision 5"), "{said}");
     run("backup backups --keyspace again").unwrap();
     assert!(run("backup backups --keyspace typo").unwrap_err().contains("typo"));
-    let refused = run("restore backups").unwrap_err();
+    assert!(run("restore backups").unwrap_err().contains("has keys"));
+    assert!(
+        run("restore backups --revision 5")
+            .unwrap_err()
+            .contains("name one with --keyspace")
+    );
+    let refused = run("restore backups --keyspace default").unwrap_err();
     assert!(refused.contains("\"default\" cannot be loaded"), "{refused}");
 
     // As a frozen member, it accepts connections and never responds.
     let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoints = format!("--endpoint {},127.0.0.1:{PORT}", frozen.local_addr().unwrap());
-    for line in ["kv get c", "export other.db", "backup other"] {
+    for line in ["kv get c", "export other.db", "backup other --keyspace default"] {
         run(&format!("{line} {endpoints}")).unwrap();
     }
 
@@ -67,8 +74,16 @@ fn a_keyspace_is_backed_up_restored_exported_and_imported() {
     assert!(said.contains("2 keys are the same in both"), "{said}");
 
     // The storage cannot list a file of this name, and so cannot delete its backup.
-    std::fs::write(folder.path().join(format!("backups/default/full/{:020}/\n", 5)), "").unwrap();
-    let said = run("backup backups --keep 1 --output json").unwrap();
+    let keep = "backup backups --keyspace default --keep 1 --output json";
+    let fulls = || {
+        let entries = std::fs::read_dir(folder.path().join("backups/default/full")).unwrap();
+        BTreeSet::from_iter(entries.map(|entry| entry.unwrap().path()))
+    };
+    run(keep).unwrap();
+    assert_eq!(fulls().len(), 2, "the single backup stays");
+    std::fs::write(fulls().last().unwrap().join("\n"), "").unwrap();
+    run("kv put d 4").unwrap();
+    let said = run(keep).unwrap();
     assert!(said.contains("deleteFailed"), "{said}");
     run("backup backups --check").unwrap();
 }
@@ -90,7 +105,7 @@ fn all_keyspaces_come_back_also_after_an_interruption_and_an_empty_cluster_displ
     };
     for line in [
         "kv put a 1",
-        "backup one",
+        "backup one --keyspace default",
         "restore one --name default --keyspace blue",
         "restore one --name default --keyspace red",
     ] {
@@ -112,18 +127,24 @@ fn all_keyspaces_come_back_also_after_an_interruption_and_an_empty_cluster_displ
 
     let entries = |path| std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
     let mut objects = entries(folder.path().join("all/red/full")).flat_map(entries);
-    let rows = objects.find(|path| path.extension().unwrap() == "rows").unwrap();
+    let rows = objects.find(|path| path.ends_with("00000000.rows")).unwrap();
     let intact = std::fs::read(&rows).unwrap();
     std::fs::write(&rows, "damaged").unwrap();
     refuses(&new, "backup all --all-keyspaces --check", "is damaged");
-    let restore = "restore all --all-keyspaces --time 2999-01-01T00:00:00Z";
+    refuses(
+        &new,
+        "restore all --time 2999-01-01T00:00:00Z",
+        "all keyspaces were saved are 20",
+    );
+    let restore = "restore all";
     refuses(&new, restore, "1 of 3 keyspaces are not restored");
     assert!(run(&new, "kv get a").unwrap().contains('1'));
     refuses(&new, restore, "is damaged");
     std::fs::write(&rows, intact).unwrap();
     run(&new, restore).unwrap();
-    run(&new, "backup all --all-keyspaces").unwrap();
-    let checked = run(&new, "backup all --all-keyspaces --check").unwrap();
+    let saved: serde_json::Value = serde_json::from_str(&run(&new, "backup all --output json").unwrap()).unwrap();
+    let check = format!("backup all --check --history {}", saved["history"].as_str().unwrap());
+    let checked = run(&new, &check).unwrap();
     assert_eq!(checked.matches(": 1 keys").count(), 3, "{checked}");
 
     // The source goes on. Backups have their times in seconds.
@@ -210,7 +231,7 @@ fn a_keyspace_is_rolled_back_in_place_only_after_it_is_saved_and_that_can_be_und
 }
 
 #[test]
-fn a_backup_names_the_keyspaces_that_it_leaves_out_and_a_saved_range_is_loaded_with_its_leases() {
+fn a_backup_that_names_no_keyspace_saves_all_and_a_saved_range_is_loaded_with_its_leases() {
     const PORT: u16 = 24_379;
     let mut harness = Harness::new();
     let tenant = "---\n{apiVersion: althing.dev/v1alpha1, kind: ShardLayout, metadata: {name: blue}, spec: {clusterRef: {name: t}, keyspace: blue}}\n";
@@ -220,14 +241,11 @@ fn a_backup_names_the_keyspaces_that_it_leaves_out_and_a_saved_range_is_loaded_w
     let run = |line: &str| run(&harness, folder.path(), line);
     harness.comes_to_print(&["get", "keyspaces", "blue"], "AsDeclared");
     run("kv --keyspace blue put other 1").unwrap();
-    let warnings = |flags: &[&str]| {
-        let mut backup = harness.command(&["backup", "backups"]);
-        let output = backup.args(flags).current_dir(folder.path()).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8(output.stderr).unwrap()
-    };
-    assert!(warnings(&[]).contains("leaves out blue"));
-    assert!(!warnings(&["--keyspace=blue"]).contains("leaves out"));
+    assert!(run("backup backups").unwrap().starts_with("2 keyspaces"));
+    for line in ["backup backups --check", "backup backups --list"] {
+        let said = run(line).unwrap();
+        assert!(said.contains("blue") && said.contains("default"), "{said}");
+    }
 
     // "empty" without a value, and "lock" with a lease that no double holds.
     let saved =

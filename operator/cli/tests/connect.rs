@@ -68,11 +68,12 @@ fn commands_follow_the_keyspace_that_the_shell_is_connected_to_or_refuse() {
             .contains("--keyspace")
     );
 
-    for flags in [
-        "",
-        " --keyspace default",
-        " --all-keyspaces --admin http://127.0.0.1:23381",
-    ] {
+    let unnamed = run("backup by-port --endpoint 127.0.0.1:23479").unwrap_err();
+    assert!(
+        unnamed.contains("--admin") && unnamed.contains("--keyspace"),
+        "{unnamed}"
+    );
+    for flags in [" --keyspace default", " --all-keyspaces --admin http://127.0.0.1:23381"] {
         let refused = run(&format!("backup by-port --endpoint 127.0.0.1:23479{flags}")).unwrap_err();
         assert!(refused.contains("this address means \"blue\""), "{flags}: {refused}");
     }

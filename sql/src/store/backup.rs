@@ -5,7 +5,7 @@ use super::{Entry, Pages, Piece, Read, Span};
 use crate::error::{Error, read_file};
 use crate::filter::{Interval, Key, Position};
 use crate::limits::Budget;
-use althing_backup::catalog::{Point, RestorePlan, check_no_gap, plan_restore, plan_with_key};
+use althing_backup::catalog::{Point, RestorePlan, check_no_gap, plan_restore, plan_with_keys};
 use althing_backup::format::{self, decode_object};
 use althing_backup::manifest::{Content, Manifest, ObjectRecord};
 use althing_backup::storage::Storage;
@@ -32,9 +32,9 @@ pub(crate) struct Backups {
     /// Query backups instead of a cluster: a directory, or a URL with s3://, gs:// or az://. --keyspace is their name there
     #[arg(long, value_name = "LOCATION")]
     backup: Option<String>,
-    /// File with the key that encrypts them
+    /// File with the key that encrypts them. Repeat it for backups with earlier keys
     #[arg(long, value_name = "FILE", env = "ALTHING_BACKUP_KEY_FILE")]
-    key_file: Option<PathBuf>,
+    key_file: Vec<PathBuf>,
 }
 
 impl Backups {
@@ -50,11 +50,13 @@ impl Backups {
             let path = PathBuf::from(place);
             std::fs::metadata(&path).map_err(|source| Error::File { path, source })?;
         }
-        let key = self.key_file.as_deref().map(read_file).transpose()?;
-        let key = key.map(|text| format::Key::parse(&String::from_utf8_lossy(&text)));
+        let mut keys = Vec::new();
+        for file in &self.key_file {
+            keys.push(format::Key::parse(&String::from_utf8_lossy(&read_file(file)?))?);
+        }
         let storage = Storage::connect(place).await?;
         Ok(Some(Backup {
-            key: key.transpose()?,
+            keys,
             manifests: storage.manifests_for(keyspace, Point::Latest).await?,
             storage,
             memory: Arc::clone(&budget.runtime.memory_pool),
@@ -65,7 +67,7 @@ impl Backups {
 /// The backups of a keyspace that were there when the session began.
 pub(super) struct Backup {
     storage: Storage,
-    key: Option<format::Key>,
+    keys: Vec<format::Key>,
     manifests: Vec<Manifest>,
     memory: Arc<dyn MemoryPool>,
 }
@@ -130,9 +132,8 @@ impl Backup {
     }
 
     fn plan<'a>(&self, manifests: &'a [Manifest], revision: i64) -> Result<RestorePlan<'a>, Error> {
-        let encryption = self.key.as_ref().map(format::Key::encryption);
         let point = Point::Revision(Revision(revision));
-        Ok(plan_with_key(manifests, point, encryption.as_ref())?)
+        Ok(plan_with_keys(manifests, point, &self.keys)?)
     }
 
     /// The objects with all changes after a revision, up to another one.
@@ -220,7 +221,7 @@ impl Read for Objects {
         };
         let path = format!("{}/{}", object.folder, object.record.name);
         let bytes = self.backup.storage.read(&path).await?;
-        let mut batch = decode_object(&object.folder, &object.record, bytes, self.backup.key.as_ref())?;
+        let mut batch = decode_object(&object.folder, &object.record, bytes, &self.backup.keys)?;
         batch.changes.retain(|change| {
             let range = self.range_from(change.key());
             object.revisions.contains(&change.revision().0) && range.is_some_and(|range| *change.key() >= range.start)

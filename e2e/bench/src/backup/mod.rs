@@ -132,7 +132,7 @@ impl Run<'_> {
         let puts_before = put(&addresses, &changes, async { tokio::time::sleep(length).await })?;
         let rss_before_mib = rss_mib(self.saved)?;
         step.note("backing up");
-        let arguments = ["backup", url, "--endpoint", &addresses.join(",")].map(str::to_owned);
+        let arguments = ["backup", url, "--keyspace=default", "--endpoint", &addresses.join(",")].map(str::to_owned);
         let mut backup = None;
         let puts_meanwhile = put(&addresses, &changes, async {
             backup = Some(cli.run(&arguments).await);

@@ -58,10 +58,10 @@ impl Sequence<'_> {
             "the backup fails: {}",
             summary(&backup)
         );
-        self.tenants
-            .values_mut()
-            .filter(|one| one.is_live())
-            .for_each(|one| one.model.end_backup());
+        for tenant in self.tenants.values_mut().filter(|one| one.is_live()) {
+            tenant.model.end_backup();
+            tenant.saved_by = backup["status"]["history"].clone();
+        }
         self.backups.is_after_deletions = true;
         self.backups.history = backup["status"]["history"].clone();
         self.backups
@@ -97,7 +97,13 @@ impl Sequence<'_> {
                 (spec["storage"], spec["revision"]) = (follower::storage(), revision.into());
                 ([keys].into(), AT_REVISION)
             }
-            None => (self.tenant().model.saved.clone(), ROLLED_BACK),
+            None => {
+                // After several losses, the location has several histories.
+                if !self.tenant().saved_by.is_null() {
+                    spec["history"] = self.tenant().saved_by.clone();
+                }
+                (self.tenant().model.saved.clone(), ROLLED_BACK)
+            }
         };
         let has_backup = !wanted.is_empty();
         self.tenant().has_ordered = true;

@@ -2,7 +2,7 @@
 
 use super::{History, histories, made};
 use crate::OBJECT_BYTES;
-use crate::manifest::{Content, Encryption, FORMAT, Manifest, Mark};
+use crate::manifest::{Content, Encryption, Format, Manifest, Mark, ObjectRecord};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::mem;
@@ -19,7 +19,8 @@ const MERGED_SECONDS: u64 = 86_400;
 /// program that merges them: it cannot read others.
 pub(crate) fn mergeable<'a>(backups: &'a [Manifest], encryption: Option<&Encryption>) -> Vec<Vec<&'a Manifest>> {
     let is_large = |segment: &&Manifest| {
-        bytes(segment) >= SMALL_BYTES || segment.encryption.as_ref() != encryption || segment.users.is_some()
+        let is_special = segment.users.is_some() || segment.is_late();
+        bytes(segment) >= SMALL_BYTES || segment.encryption.as_ref() != encryption || is_special
     };
     let mut found = Vec::new();
     for history in histories(backups) {
@@ -54,19 +55,19 @@ fn groups<'a>(segments: &[&'a Manifest]) -> Vec<Vec<&'a Manifest>> {
 }
 
 fn bytes(segment: &Manifest) -> u64 {
-    segment.objects.iter().map(|object| object.bytes).sum()
+    segment.objects.iter().map(ObjectRecord::unpacked_bytes).sum()
 }
 
 /// The manifest of the segment that has the changes of these, still without objects. It has all marks, so each time can be
 /// restored as before. `None`: there is nothing to merge.
-pub(crate) fn merged(segments: &[&Manifest]) -> Option<Manifest> {
+pub(crate) fn merged(segments: &[&Manifest], format: Format) -> Option<Manifest> {
     let (first, last) = (segments.first()?, segments.last()?);
     let Content::Changes { after, .. } = first.content else {
         return None;
     };
     let marks = segments.iter().flat_map(|segment| &segment.marks);
     Some(Manifest {
-        format: FORMAT,
+        format,
         keyspace: first.keyspace.clone(),
         cluster: first.cluster.clone(),
         keyspace_id: last.keyspace_id,

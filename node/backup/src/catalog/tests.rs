@@ -46,6 +46,7 @@ fn with_users(mut manifest: Manifest, name: &str, time: u64) -> Manifest {
     manifest.users = Some(ObjectRecord {
         name: name.to_owned(),
         bytes: 1,
+        content_bytes: None,
         sha256: String::new(),
         changes: 0,
     });
@@ -136,8 +137,8 @@ proptest! {
         for gone in expired(&backups, retention, now) {
             left.retain(|manifest| manifest != gone);
         }
-        // Seven: at marks, and between them.
-        for time in (now.saturating_sub(seconds)..=now).step_by(7) {
+        // At marks, and between them.
+        for time in (now.saturating_sub(seconds)..=now).filter(|time| time % 5 == 0) {
             if let Ok(plan) = plan_restore(&backups, Point::Time(time)) {
                 let after = plan_restore(&left, Point::Time(time)).map(|plan| plan.through);
                 prop_assert_eq!(after, Ok(plan.through), "at {}", time);
@@ -193,13 +194,17 @@ fn a_time_is_restored_only_if_the_changes_around_it_are_there() {
     let backups = [full(10), changes(10, 14), full(20)];
     let at = |time| plan_restore(&backups, Point::Time(time)).map(|plan| plan.through);
     assert_eq!(at(100), Ok(Revision(10)));
-    assert_eq!(at(109), Ok(Revision(10)));
     assert_eq!(at(140), Ok(Revision(14)));
     assert_eq!(at(200), Ok(Revision(20)));
-    // Before the first backup, between revisions 14 and 20, and after the last one.
-    for unknown in [99, 150, 201] {
+    // Before the first backup, between marks that are far apart, between revisions 14 and 20, and after the last one.
+    for unknown in [99, 109, 150, 201] {
         assert!(at(unknown).is_err(), "{unknown}");
     }
+    let nearest = "the nearest times are 1970-01-01T00:01:40Z (revision 10) and 1970-01-01T00:01:50Z (revision 11)";
+    assert!(at(109).unwrap_err().to_string().contains(nearest));
+    let mut near = backups.clone();
+    near[1].marks[0].time = 100 + MARK_GAP_SECONDS_MAX;
+    assert_eq!(plan_restore(&near, Point::Time(104)).unwrap().through, Revision(10));
 }
 
 #[test]
@@ -222,7 +227,7 @@ fn a_point_has_the_users_that_were_saved_last_before_it() {
         (Point::Latest, "third"),
         // Revision 14 was there already, and the change of users was not.
         (Point::Time(145), "first"),
-        (Point::Time(155), "second"),
+        (Point::Time(150), "second"),
         (Point::Time(200), "second"),
     ] {
         assert_eq!(found(&backups, point).as_deref(), Some(expected), "{point:?}");
@@ -253,6 +258,7 @@ fn small_segments_without_a_gap_are_merged_for_a_day_at_most() {
     large[9].objects.push(ObjectRecord {
         name: "rows".to_owned(),
         bytes: 2 << 20,
+        content_bytes: None,
         sha256: String::new(),
         changes: 1,
     });
@@ -273,7 +279,7 @@ fn a_merged_segment_restores_each_time_as_its_parts_did_before_it_replaces_them(
     let mut backups: Vec<Manifest> = (10..30).step_by(2).map(|after| changes(after, after + 2)).collect();
     backups.push(full(10));
     let before = backups.clone();
-    let merged = merged(&mergeable(&backups, None)[0]).unwrap();
+    let merged = merged(&mergeable(&backups, None)[0], FORMAT).unwrap();
     let after = [full(10), merged.clone()];
     for time in 90..320 {
         let through = |backups: &[Manifest]| plan_restore(backups, Point::Time(time)).ok().map(|plan| plan.through);

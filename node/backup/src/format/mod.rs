@@ -1,21 +1,23 @@
-//! The bytes of a backup's objects: a batch or the users with a header, encrypted if there is a key. Pure: the caller draws
+//! The bytes of a backup's objects: a batch or the users with a header, compressed, and then encrypted if there is a key. Pure: the caller draws
 //! the nonce.
 //!
 //! ```text
 //! object    := "ALTB" | format u32 | 0 u8 | content
 //!            | "ALTB" | format u32 | 1 u8 | key id | nonce | encrypted content | tag
 //! key id    := len u8 | text
+//! content   := len u32 | DEFLATE of a batch or the users; in format 1 just those
 //! ```
 //!
 //! Little-endian; a batch is what [`LoadBatch::encode`] makes. An object is encrypted in one piece: it is small
 //! enough to be held in memory, and nothing of it is used before all of it is checked. The tag also covers the header
 //! and the object's path.
 
+mod compression;
 mod key;
 
 pub use key::{KEY_BYTES, Key};
 
-use crate::manifest::{FORMAT, ObjectRecord};
+use crate::manifest::{BACKUP_FORMAT, ObjectRecord};
 use crate::{BackupError, LoadBatch, Users};
 use bytes::{Bytes, BytesMut};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
@@ -75,16 +77,22 @@ fn encode(
     changes: u64,
     seal: Option<Seal<'_>>,
 ) -> Result<(ObjectRecord, Bytes), BackupError> {
-    let mut object = Vec::with_capacity(content.len() + 128);
+    let path = path(folder, name);
+    let compress = |object: &mut Vec<u8>| {
+        compression::compress(content, object).map_err(|error| BackupError::Storage {
+            object: path.clone(),
+            why: error.to_string(),
+        })
+    };
+    let mut object = Vec::new();
     object.extend_from_slice(&MAGIC);
-    object.extend_from_slice(&FORMAT.to_le_bytes());
+    object.extend_from_slice(&BACKUP_FORMAT.to_le_bytes());
     match seal {
         None => {
             object.push(PLAIN);
-            object.extend_from_slice(content);
+            compress(&mut object)?;
         }
         Some(seal) => {
-            let path = path(folder, name);
             let refused = |what: &str| BackupError::Key {
                 what: format!("{path} cannot be encrypted: {what}"),
             };
@@ -95,7 +103,7 @@ fn encode(
             object.extend_from_slice(&seal.nonce);
             let header = object.len();
             let aad = Aad::from(bound(&object, &path));
-            object.extend_from_slice(content);
+            compress(&mut object)?;
             let nonce = Nonce::assume_unique_for_key(seal.nonce);
             let tag = cipher(seal.key).seal_in_place_separate_tag(nonce, aad, &mut object[header..]);
             let tag = tag.map_err(|_| refused("it is too large"))?;
@@ -105,13 +113,14 @@ fn encode(
     let record = ObjectRecord {
         name: name.to_owned(),
         bytes: object.len() as u64,
+        content_bytes: Some(content.len() as u64),
         sha256: sha256(&object),
         changes,
     };
     Ok((record, object.into()))
 }
 
-/// Checks an object against its record, and reads it. A key is not used if the object is not encrypted.
+/// Checks an object against its record, and reads it. It takes the key that the object names, if that is encrypted.
 ///
 /// # Errors
 /// `Damaged`, `Format` or `Key`.
@@ -119,9 +128,9 @@ pub fn decode_object(
     folder: &str,
     record: &ObjectRecord,
     bytes: Bytes,
-    key: Option<&Key>,
+    keys: &[Key],
 ) -> Result<LoadBatch, BackupError> {
-    let (_, content) = checked(folder, record, bytes, key)?;
+    let (_, content) = checked(folder, record, bytes, keys)?;
     let damaged = |what: String| damaged(folder, record, what);
     let batch = LoadBatch::decode(content).map_err(|error| damaged(error.to_string()))?;
     if batch.changes.len() as u64 != record.changes {
@@ -138,14 +147,9 @@ pub fn decode_object(
 ///
 /// # Errors
 /// As [`decode_object`].
-pub fn decode_users(
-    folder: &str,
-    record: &ObjectRecord,
-    bytes: Bytes,
-    key: Option<&Key>,
-) -> Result<Users, BackupError> {
-    let (kind, content) = checked(folder, record, bytes, key)?;
-    if kind == PLAIN && key.is_some() {
+pub fn decode_users(folder: &str, record: &ObjectRecord, bytes: Bytes, keys: &[Key]) -> Result<Users, BackupError> {
+    let (kind, content) = checked(folder, record, bytes, keys)?;
+    if kind == PLAIN && !keys.is_empty() {
         let what = "there is a key, and it is not encrypted, so no backup with this key has written it".to_owned();
         return Err(damaged(folder, record, what));
     }
@@ -158,7 +162,7 @@ fn damaged(folder: &str, record: &ObjectRecord, what: String) -> BackupError {
 }
 
 /// Checks an object against its record. Returns its content, and whether that was [`PLAIN`] or [`SEALED`].
-fn checked(folder: &str, record: &ObjectRecord, bytes: Bytes, key: Option<&Key>) -> Result<(u8, Bytes), BackupError> {
+fn checked(folder: &str, record: &ObjectRecord, bytes: Bytes, keys: &[Key]) -> Result<(u8, Bytes), BackupError> {
     let damaged = |what: String| damaged(folder, record, what);
     if bytes.len() as u64 != record.bytes {
         let (has, needs) = (bytes.len(), record.bytes);
@@ -167,11 +171,11 @@ fn checked(folder: &str, record: &ObjectRecord, bytes: Bytes, key: Option<&Key>)
     if sha256(&bytes) != record.sha256 {
         return Err(damaged("its checksum is not the one in its manifest".to_owned()));
     }
-    content(&path(folder, &record.name), bytes, key)
+    content(&path(folder, &record.name), bytes, keys)
 }
 
 /// Returns what follows the header of an object, and whether that was [`PLAIN`] or [`SEALED`].
-fn content(path: &str, bytes: Bytes, key: Option<&Key>) -> Result<(u8, Bytes), BackupError> {
+fn content(path: &str, bytes: Bytes, keys: &[Key]) -> Result<(u8, Bytes), BackupError> {
     let foreign = || BackupError::Damaged {
         object: path.to_owned(),
         what: "it is no object of a backup".to_owned(),
@@ -179,39 +183,48 @@ fn content(path: &str, bytes: Bytes, key: Option<&Key>) -> Result<(u8, Bytes), B
     let rest = bytes.strip_prefix(&MAGIC).ok_or_else(foreign)?;
     let (format, rest) = rest.split_first_chunk::<4>().ok_or_else(foreign)?;
     let format = u32::from_le_bytes(*format);
-    if format == 0 || format > FORMAT {
+    if format == 0 || format > BACKUP_FORMAT {
         return Err(BackupError::Format {
             object: path.to_owned(),
             found: format,
-            known: FORMAT,
+            known: BACKUP_FORMAT,
         });
     }
     let (kind, rest) = rest.split_first().ok_or_else(foreign)?;
-    match *kind {
-        PLAIN => Ok((PLAIN, bytes.slice_ref(rest))),
+    let kind = *kind;
+    let content = match kind {
+        PLAIN => bytes.slice_ref(rest),
         SEALED => {
             let (length, rest) = rest.split_first().ok_or_else(foreign)?;
             let (id, rest) = rest.split_at_checked(usize::from(*length)).ok_or_else(foreign)?;
             let (nonce, rest) = rest.split_first_chunk::<NONCE_BYTES>().ok_or_else(foreign)?;
-            let key = right_key(path, &String::from_utf8_lossy(id), key)?;
+            let key = right_key(path, &String::from_utf8_lossy(id), keys)?;
             let (nonce, header) = (*nonce, bytes.len() - rest.len());
-            Ok((SEALED, open(path, bytes, header, nonce, key)?))
+            open(path, bytes, header, nonce, key)?
         }
-        _ => Err(foreign()),
+        _ => return Err(foreign()),
+    };
+    if format == 1 {
+        return Ok((kind, content));
     }
+    let content = compression::decompress(&content).map_err(|error| BackupError::Damaged {
+        object: path.to_owned(),
+        what: error.to_string(),
+    })?;
+    Ok((kind, content))
 }
 
-/// The key if it is the one that encrypted the object.
-fn right_key<'a>(path: &str, needed: &str, key: Option<&'a Key>) -> Result<&'a Key, BackupError> {
-    let what = match key {
-        Some(key) if key.id == needed => return Ok(key),
-        Some(key) => format!(
-            "{path} is encrypted with key {needed}, and the key file has key {}; use the file of that key",
-            key.id
-        ),
-        None => format!("{path} is encrypted; give the file of key {needed}"),
-    };
-    Err(BackupError::Key { what })
+/// The key that has encrypted the object.
+fn right_key<'a>(path: &str, needed: &str, keys: &'a [Key]) -> Result<&'a Key, BackupError> {
+    keys.iter().find(|key| key.id == needed).ok_or_else(|| {
+        let given = Vec::from_iter(keys.iter().map(|key| key.id.as_str())).join(", ");
+        let what = if keys.is_empty() {
+            format!("{path} is encrypted; give the file of key {needed}")
+        } else {
+            format!("{path} is encrypted with key {needed}, and not with {given}; add the file of that key")
+        };
+        BackupError::Key { what }
+    })
 }
 
 /// Decrypts what follows the header.

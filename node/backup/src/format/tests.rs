@@ -1,6 +1,7 @@
 use super::*;
 use crate::{Change, LeaseId, LeaseRow, Revision, Row};
 use proptest::prelude::*;
+use std::slice::from_ref;
 
 const FOLDER: &str = "orders/full/00000000000000000007";
 const NAME: &str = "00000000.rows";
@@ -50,8 +51,8 @@ proptest! {
         let (record, object) = encode_object(FOLDER, NAME, &batch, seal).unwrap();
         prop_assert_eq!((record.name.as_str(), record.bytes), (NAME, object.len() as u64));
         // Whether the bytes are shared makes no difference.
-        prop_assert_eq!(decode_object(FOLDER, &record, object.clone(), key.as_ref()), Ok(batch.clone()));
-        prop_assert_eq!(decode_object(FOLDER, &record, object, key.as_ref()), Ok(batch));
+        prop_assert_eq!(decode_object(FOLDER, &record, object.clone(), key.as_slice()), Ok(batch.clone()));
+        prop_assert_eq!(decode_object(FOLDER, &record, object, key.as_slice()), Ok(batch));
     }
 
     #[test]
@@ -69,12 +70,12 @@ proptest! {
         changed[place] ^= flip;
         let longer = [&object[..], &[flip]].concat();
         for damaged in [Bytes::from(changed), object.slice(..place), longer.into()] {
-            let refusal = error(decode_object(FOLDER, &record, damaged.clone(), Some(&key)));
+            let refusal = error(decode_object(FOLDER, &record, damaged.clone(), from_ref(&key)));
             prop_assert!(refusal.starts_with(&format!("{FOLDER}/{NAME} is damaged: ")), "{}", refusal);
             prop_assert!(refusal.ends_with("restore another backup"), "{}", refusal);
 
             // A manifest that was changed too helps only where nothing is encrypted, and then only to another batch.
-            let refused = decode_object(FOLDER, &forged(&record, &damaged), damaged, Some(&key)).is_err();
+            let refused = decode_object(FOLDER, &forged(&record, &damaged), damaged, from_ref(&key)).is_err();
             prop_assert!(refused || !encrypted);
         }
     }
@@ -91,15 +92,19 @@ fn users_come_back_and_damaged_ones_are_refused_by_name() {
             nonce: [1; NONCE_BYTES],
         });
         let (record, object) = encode_users(FOLDER, name, &users, seal).unwrap();
-        assert_eq!(object.windows(4).any(|part| part == b"hash"), key.is_none());
-        assert_eq!(decode_users(FOLDER, &record, object.clone(), key), Ok(users.clone()));
+        let keys = key.map_or(&[][..], from_ref);
+        assert_eq!(
+            decode_users(FOLDER, &record, object.clone(), &[]).is_ok(),
+            key.is_none()
+        );
+        assert_eq!(decode_users(FOLDER, &record, object.clone(), keys), Ok(users.clone()));
         if key.is_none() {
-            let forged = decode_users(FOLDER, &record, object.clone(), Some(&other));
+            let forged = decode_users(FOLDER, &record, object.clone(), from_ref(&other));
             assert!(forged.unwrap_err().to_string().contains("it is not encrypted"));
         }
         let mut changed = object.to_vec();
         changed[object.len() / 2] ^= 1;
-        let refusal = decode_users(FOLDER, &record, changed.into(), key)
+        let refusal = decode_users(FOLDER, &record, changed.into(), keys)
             .unwrap_err()
             .to_string();
         assert!(
@@ -125,23 +130,26 @@ fn an_encrypted_object_needs_its_key_and_its_path() {
         }],
     };
     let (record, object) = encode_object(FOLDER, NAME, &batch, Some(seal)).unwrap();
-    assert!(!object.windows(6).any(|part| part == b"a key "));
+    let (_, plain) = encode_object(FOLDER, NAME, &batch, None).unwrap();
+    assert!(!object.windows(8).any(|part| plain.ends_with(part)));
+    let both = [other.clone(), key.clone()];
+    assert_eq!(decode_object(FOLDER, &record, object.clone(), &both), Ok(batch));
 
-    let read = |folder, key| error(decode_object(folder, &record, object.clone(), key));
+    let read = |folder, key: &[Key]| error(decode_object(folder, &record, object.clone(), key));
     assert_eq!(
-        read(FOLDER, None),
+        read(FOLDER, &[]),
         format!("{FOLDER}/{NAME} is encrypted; give the file of key {}", key.id)
     );
-    let wrong = read(FOLDER, Some(&other));
+    let wrong = read(FOLDER, from_ref(&other));
     assert!(wrong.contains(&key.id) && wrong.contains(&other.id), "{wrong}");
-    let elsewhere = read("orders/full/00000000000000000008", Some(&key));
+    let elsewhere = read("orders/full/00000000000000000008", from_ref(&key));
     assert!(elsewhere.contains("comes from another place"), "{elsewhere}");
 }
 
 #[test]
 fn an_object_of_a_newer_version_or_of_something_else_says_so() {
     let (record, object) = encode_object(FOLDER, NAME, &LoadBatch::default(), None).unwrap();
-    let read = |bytes: Bytes| error(decode_object(FOLDER, &forged(&record, &bytes), bytes, None));
+    let read = |bytes: Bytes| error(decode_object(FOLDER, &forged(&record, &bytes), bytes, &[]));
     let mut newer = object.to_vec();
     newer[MAGIC.len()] += 1;
     assert!(read(newer.into()).ends_with("use a newer version"));

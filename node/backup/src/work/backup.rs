@@ -1,23 +1,28 @@
 //! Writes backups: all keys, and then what changes.
 
+mod follower;
 mod merge;
+mod segment;
+mod succession;
 mod turns;
 mod unreadable;
 
+pub use follower::Rhythm;
+pub(crate) use succession::is_successor;
 pub use turns::FullBackupTurns;
 
-use super::restore::REVISION_JUMP;
-use super::{BEHIND_MAX, Leases, Progress, Report, newer};
-use crate::catalog::{self, Point, Retention};
+use self::segment::End;
+use self::succession::{check_order, check_successor, is_saved_last};
+use super::{Leases, Progress, Report};
+use crate::catalog::{self, RestorePlan, made};
 use crate::format::{Key, Seal, decode_users, encode_object, encode_users};
-use crate::manifest::{Content, Encryption, FORMAT, MANIFEST, Manifest, Mark};
+use crate::manifest::{Content, Encryption, Format, MANIFEST, Manifest, Mark, Origin, Tenant, Writer};
 use crate::source::{ChangeStream, Head};
 use crate::storage::{Storage, UnreadableBackup};
-use crate::{BackupError, LoadBatch, LoginNeed, OBJECT_BYTES, Revision, Source, Users};
-use althing_kv::load::clock_time;
+use crate::{BackupError, LoadBatch, LoginNeed, OBJECT_BYTES, RENEWAL_SECONDS, Revision, Source, Users, moves};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 use tokio::time::Instant;
 
 /// How often all keys are read from the beginning because a compaction has overtaken the reader. Kubernetes compacts every
@@ -26,11 +31,6 @@ const TRIES_MAX: u32 = 3;
 /// Seconds after which a backup without a manifest counts as interrupted, if nothing was added to it. One that is being
 /// written gets an object every few seconds.
 const INTERRUPTED_SECONDS: u64 = 86_400;
-/// Seconds between two marks of a segment: how exactly a time can be restored.
-const MARK_SECONDS: u64 = 5;
-/// Revisions that a successor is ahead of all backups of earlier keyspaces, at least, unless their revisions come from the clock
-/// already: no keyspace gets there by writes.
-const SUCCESSOR_LEAD: i64 = REVISION_JUMP / 2;
 /// A round of saving changes that is so short leaves few for the next one.
 const CAUGHT_UP: Duration = Duration::from_millis(250);
 /// Rounds before a freeze, with a storage that is never so fast.
@@ -44,6 +44,10 @@ pub struct Backups<'a> {
     pub storage: &'a Storage,
     /// Its name there.
     pub keyspace: &'a str,
+    /// Its tenant; `None` for an etcd.
+    pub tenant: Option<&'a Tenant>,
+    /// Whose they are. Segments follow only its own full backups, and it deletes no other's.
+    pub writer: &'a Writer,
     /// Encrypts them.
     pub key: Option<&'a Key>,
     /// Seconds since 1970.
@@ -52,21 +56,10 @@ pub struct Backups<'a> {
     pub report: Report<'a>,
 }
 
-/// When a backup that goes on and on does what.
-#[derive(Clone, Copy, Debug)]
-pub struct Rhythm {
-    /// A segment is written after this time, if anything has changed: what a lost cluster loses at most.
-    pub segment: Duration,
-    /// All keys are written again after so many seconds: a restore then has fewer changes to repeat.
-    pub full_seconds: u64,
-    /// What is kept after that.
-    pub retention: Option<Retention>,
-}
-
 /// What the storage had of the keyspace when it was listed, and the backups that were written with it since then. To list it, each
 /// manifest is read, so one listing serves all that a program does.
 pub struct Stored {
-    /// Backups of the keyspace's cluster, oldest revision first.
+    /// Backups of the keyspace's cluster, by all writers, oldest revision first.
     own: Vec<Manifest>,
     /// Those of other clusters.
     others: Vec<Manifest>,
@@ -76,36 +69,28 @@ pub struct Stored {
 }
 
 impl Stored {
-    /// The oldest and the newest point that can be restored once retention has done its work.
+    /// The oldest and the newest point that can be restored once a writer's retention has done its work, without those of other writers.
     #[must_use]
-    pub fn window(&self, retention: Option<Retention>, now: u64) -> Option<[Mark; 2]> {
-        let expired = retention.map(|retention| catalog::expired(&self.own, retention, now));
-        let gone: BTreeSet<String> = expired.into_iter().flatten().map(Manifest::folder).collect();
-        catalog::window(self.own.iter().filter(|manifest| !gone.contains(&manifest.folder())))
+    pub fn window(&self, writer: &Writer, now: u64) -> Option<[Mark; 2]> {
+        let expired = catalog::expired_for(&self.own, writer, now);
+        let gone: BTreeSet<String> = expired.into_iter().map(Manifest::folder).collect();
+        let counts = |backup: &&Manifest| writer.has_written(backup) || backup.writer().is_none();
+        let kept = self.own.iter().filter(|backup| !gone.contains(&backup.folder()));
+        catalog::window(kept.filter(counts))
     }
 
-    /// Notes a backup that was written. It replaces one with another key in the same folder.
-    fn add(&mut self, written: Manifest) {
-        let folder = written.folder();
-        self.own.retain(|own| own.folder() != folder);
-        self.own.push(written);
+    /// The writer of the newest full backup among those of programs without a name.
+    #[must_use]
+    pub fn unnamed_writer(&self) -> Option<Writer> {
+        let is_unnamed = |backup: &&Manifest| backup.writer().is_some_and(Writer::is_unnamed);
+        catalog::newest_full(self.own.iter().filter(is_unnamed))?
+            .writer()
+            .cloned()
     }
-}
 
-/// Changes of a segment to be.
-struct Segment {
-    batch: LoadBatch,
-    through: Revision,
-    marks: Vec<Mark>,
-}
-
-/// When a segment ends, unless it is large before.
-#[derive(Clone, Copy)]
-enum End {
-    /// With this revision.
-    Revision(Revision),
-    /// At this time.
-    Time(Instant),
+    fn of(&self, writer: &Writer) -> Vec<&Manifest> {
+        self.own.iter().filter(|backup| writer.has_written(backup)).collect()
+    }
 }
 
 impl Backups<'_> {
@@ -128,8 +113,8 @@ impl Backups<'_> {
         Ok(stored)
     }
 
-    /// Writes all keys as they are now. If nothing has changed since the last time, that backup is the answer, or is
-    /// replaced if it has another key or is damaged.
+    /// Writes all keys as they are now. If nothing has changed since the last time, the writer's backup of that time is the
+    /// answer, unless it is a day old, has another key or is damaged.
     ///
     /// # Errors
     /// If the keyspace cannot be read or is replaced meanwhile, the storage cannot be written, or it has the backups of
@@ -138,12 +123,14 @@ impl Backups<'_> {
         let mut tries = 1;
         loop {
             let head = self.source.head().await?;
-            let mut manifest = self.manifest(
-                &head,
-                Content::Full {
-                    revision: head.revision.0,
-                },
-            );
+            let mut tenant = self.tenant.cloned();
+            if let Some(tenant) = &mut tenant {
+                // A keyspace forgets a move at its next rollback.
+                let earlier = moves::read(self.storage, self.keyspace, &stored.own).await?;
+                tenant.moves.extend(earlier);
+            }
+            let revision = head.revision.0;
+            let mut manifest = self.manifest(&head, Content::Full { revision }, self.format(tenant, false)?);
             match self.write_keys(&head, stored, &mut manifest).await {
                 Err(BackupError::Compacted { .. }) if tries < TRIES_MAX => {
                     self.storage.delete_objects(&manifest).await?;
@@ -170,6 +157,19 @@ impl Backups<'_> {
         };
         let mut stream = self.source.changes(after).await?;
         self.catch_up(stored, &head, after, &mut *stream).await
+    }
+
+    /// Whether the writer's newest full backup is so many seconds old, or there is none.
+    ///
+    /// # Errors
+    /// If the storage cannot be listed.
+    pub async fn is_full_due(&self, stored: &Stored, seconds: u64) -> Result<bool, BackupError> {
+        let Some(full) = catalog::newest_full(stored.of(self.writer)) else {
+            return Ok(true);
+        };
+        // An expiry rule goes by the storage's clock.
+        let (written, now) = (self.storage.newest(&full.folder()).await?, (self.now)());
+        Ok(is_due(made(full), seconds, now) || written.is_none_or(|written| written.saturating_add(seconds) <= now))
     }
 
     /// Saves a keyspace up to its last write. `freeze` stops the writes, and runs when little is left to save. Returns the
@@ -209,9 +209,10 @@ impl Backups<'_> {
         stream: &mut dyn ChangeStream,
     ) -> Result<Revision, BackupError> {
         stream.hurry();
-        let saved = self.saved_users(&stored.own).await?;
+        let saved = self.saved_users(stored).await;
         while after < head.revision {
-            let segment = self.gather(&mut *stream, after, End::Revision(head.revision)).await;
+            let end = End::Revision(head.revision);
+            let segment = self.gather(&mut *stream, after, end, head.revision).await;
             let segment = match segment {
                 Err(BackupError::Compacted { .. }) => {
                     return Ok(self.full(stored).await?.content.through());
@@ -220,12 +221,13 @@ impl Backups<'_> {
             };
             let is_last = segment.through >= head.revision;
             let present = self.present_users(saved.as_ref()).await?;
+            self.check_source(head, after).await?;
             if let Some(written) = self
                 .write_segment(head, after, segment, saved.as_ref(), present.as_ref())
                 .await?
             {
                 after = written.content.through();
-                stored.add(written);
+                stored.own.push(written);
             }
             if is_last {
                 break;
@@ -236,91 +238,12 @@ impl Backups<'_> {
         Ok(after)
     }
 
-    /// Writes what changes, on and on, beside other followers that have the same `turns`. To end it, drop it: the next call goes on
-    /// with the last segment's end. `warn` is told of old backups that cannot be read or deleted, which stop no new one. `tell` gets
-    /// the newest point that the storage has, at the start and after each segment, also one without changes.
-    ///
-    /// # Errors
-    /// As [`Backups::full`].
-    pub async fn follow(
-        &self,
-        turns: &FullBackupTurns,
-        rhythm: Rhythm,
-        warn: &(dyn Fn(&str) + Sync),
-        tell: &(dyn Fn(Mark) + Sync),
-    ) -> Result<(), BackupError> {
-        loop {
-            match self.follow_changes(turns, rhythm, warn, tell).await {
-                // All keys are written again, and what was before them cannot be restored to each revision.
-                Err(BackupError::Compacted { .. }) => drop(turns.run(self.full(&mut self.stored().await?)).await?),
-                ended => return ended,
-            }
-        }
-    }
-
-    async fn follow_changes(
-        &self,
-        turns: &FullBackupTurns,
-        rhythm: Rhythm,
-        warn: &(dyn Fn(&str) + Sync),
-        tell: &(dyn Fn(Mark) + Sync),
-    ) -> Result<(), BackupError> {
-        let mut stored = self.stored().await?;
-        stored.unreadable.iter().for_each(|backup| warn(&backup.to_string()));
-        let head = self.source.head().await?;
-        let mut after = match self.end(&stored, &head) {
-            Some(after) => after,
-            None => turns.run(self.full(&mut stored)).await?.content.through(),
-        };
-        let mut stream = self.source.changes(after).await?;
-        let mut last_full = last_full(&stored.own);
-        let mut saved = self.saved_users(&stored.own).await?;
-        if let Some([_, newest]) = catalog::window(&stored.own) {
-            tell(newest);
-        }
-        // Manifests of a month need much memory, and the next full backup lists them anew.
-        drop(stored);
-        // Segments may be behind the last backup with all keys. A restore that begins with it takes no users from before.
-        let mut all_through = after;
-        loop {
-            // Until it has a turn, it goes on with the changes.
-            if is_due(last_full, rhythm.full_seconds, (self.now)()) && turns.has_room() {
-                let full = async {
-                    let mut stored = self.stored().await?;
-                    all_through = self.full(&mut stored).await?.content.through();
-                    Ok::<_, BackupError>(stored)
-                };
-                let stored = turns.run(full).await?;
-                saved = self.saved_users(&stored.own).await?;
-                last_full = (self.now)();
-                if let Some(retention) = rhythm.retention
-                    && let Err(error) = self.expire(stored, retention).await
-                {
-                    warn(&format!("older backups are not deleted: {error}"));
-                }
-            }
-            let end = End::Time(Instant::now() + rhythm.segment);
-            let segment = self.gather(&mut *stream, after, end).await?;
-            let present = self.present_users(saved.as_ref()).await?;
-            let written = self
-                .write_segment(&head, after, segment, saved.as_ref(), present.as_ref())
-                .await?;
-            let newest = written.as_ref().and_then(|written| written.marks.last().copied());
-            tell(newest.unwrap_or(Mark {
-                time: (self.now)(),
-                revision: after.0,
-            }));
-            after = written.map_or(after, |written| written.content.through());
-            saved = self.save_users(&head, after.max(all_through), saved, present).await?;
-        }
-    }
-
-    /// Deletes what is not kept any more, and merges small segments of what is kept. Returns the folders that are not kept.
-    /// Backups of other clusters stay: those may be alive.
+    /// Deletes what the writer does not keep any more, and merges small segments of what is kept. Returns the folders that are not kept.
+    /// Backups of other writers and clusters stay.
     ///
     /// # Errors
     /// If the storage refuses.
-    pub async fn expire(&self, stored: Stored, retention: Retention) -> Result<Vec<String>, BackupError> {
+    pub async fn expire(&self, stored: Stored) -> Result<Vec<String>, BackupError> {
         if let Some(key) = self.source.lost_keys().first() {
             return Err(BackupError::Read {
                 from: "this address".to_owned(),
@@ -332,17 +255,16 @@ impl Backups<'_> {
         }
         let unjudged = stored.unjudged();
         let mut manifests = stored.own;
-        let mut expired = catalog::expired(&manifests, retention, (self.now)());
+        let mut expired = catalog::expired_for(&manifests, self.writer, (self.now)());
         expired.retain(|backup| {
-            matches!(backup.content, Content::Full { .. })
-                || !unjudged.iter().any(|range| range.contains(&backup.content.through().0))
+            backup.is_full() || !unjudged.iter().any(|range| range.contains(&backup.content.through().0))
         });
         let folders: Vec<String> = expired.into_iter().map(Manifest::folder).collect();
         for folder in &folders {
             self.storage.delete(folder).await?;
         }
         let gone: BTreeSet<&String> = folders.iter().collect();
-        manifests.retain(|manifest| !gone.contains(&manifest.folder()));
+        manifests.retain(|manifest| self.writer.has_written(manifest) && !gone.contains(&manifest.folder()));
         // Segments that stay as they are can be restored too.
         drop(self.merge(&manifests).await);
         Ok(folders)
@@ -366,25 +288,33 @@ impl Backups<'_> {
         self.key.map(Key::encryption)
     }
 
-    /// The newest revision that a cluster's backups restore with this key; `None`: there is nothing that changes could
-    /// follow.
+    fn keys(&self) -> &[Key] {
+        self.key.map_or(&[], std::slice::from_ref)
+    }
+
+    /// The way to the newest revision by the writer's own backups, with its key.
+    fn own_plan<'a>(&self, stored: &'a Stored) -> Option<RestorePlan<'a>> {
+        catalog::end_with_key(&stored.of(self.writer), self.encryption().as_ref())
+    }
+
+    /// The revision that it leads to; `None`: there is nothing that changes could follow.
     fn end(&self, stored: &Stored, head: &Head) -> Option<Revision> {
         if stored.obstacles().next().is_some() {
             return None;
         }
-        let own = &stored.own;
-        let end = catalog::end_with_key(own, self.encryption().as_ref());
-        end.filter(|through| *through <= head.revision && is_saved_last(own, head))
+        let is_same = is_saved_last(&stored.own, head) && is_saved_last(stored.of(self.writer), head);
+        let end = self.own_plan(stored)?.through;
+        (end <= head.revision && is_same).then_some(end)
     }
 
     /// Refuses to go on if another keyspace answers than that of `head`, which had reached a revision. Calls and
     /// watches connect again by themselves, to any cluster that has the address by then. So the writer asks after it
-    /// has read something, and before it writes the manifest.
-    async fn check_source(&self, head: &Head, reached: Revision) -> Result<(), BackupError> {
+    /// has read something, and before it writes the manifest. Returns the present revision.
+    async fn check_source(&self, head: &Head, reached: Revision) -> Result<Revision, BackupError> {
         let present = self.source.head().await?;
         // A cluster that is made anew with the same settings may have the same id.
         if present.is_of(&head.cluster, head.keyspace_id) && present.revision >= reached {
-            return Ok(());
+            return Ok(present.revision);
         }
         Err(BackupError::Read {
             from: "this address".to_owned(),
@@ -394,9 +324,20 @@ impl Backups<'_> {
         })
     }
 
-    fn manifest(&self, head: &Head, content: Content) -> Manifest {
+    /// That of a new backup.
+    fn format(&self, tenant: Option<Tenant>, is_late: bool) -> Result<Format, BackupError> {
+        let origin = Origin {
+            id: new_id()?,
+            writer: self.writer.clone(),
+            tenant,
+            is_late,
+        };
+        Ok(origin.into())
+    }
+
+    fn manifest(&self, head: &Head, content: Content, format: Format) -> Manifest {
         Manifest {
-            format: FORMAT,
+            format,
             keyspace: self.keyspace.to_owned(),
             cluster: head.cluster.clone(),
             keyspace_id: head.keyspace_id,
@@ -423,20 +364,18 @@ impl Backups<'_> {
         check_order(&stored.own, head)?;
         let content = manifest.content;
         if let Some(other) = stored.others.iter().find(|other| other.content == content) {
-            return Err(BackupError::Storage {
+            return Err(BackupError::Occupied {
                 object: other.folder(),
                 why: "another cluster's backup is there already; use another name or another place".to_owned(),
             });
         }
-        // One that has another key or is damaged gets a new manifest. Its objects stay as long as the folder: a restore
-        // may be reading them.
-        let encryption = self.encryption();
-        let is_same = |own: &&Manifest| own.content == content && own.encryption == encryption;
-        let same = stored.own.iter().find(is_same).cloned();
-        if let Some(same) = same
+        let newest = catalog::newest_full(stored.of(self.writer));
+        let same = newest.filter(|own| own.content == content && own.encryption == self.encryption());
+        if let Some(same) = same.cloned()
+            && !self.is_full_due(stored, RENEWAL_SECONDS).await?
             && self.verify(&same).await.is_ok()
         {
-            let saved = self.saved_users(&stored.own).await?;
+            let saved = self.saved_users(stored).await;
             let present = self.present_users(saved.as_ref()).await?;
             self.save_users(head, head.revision, saved, present).await?;
             return Ok(same);
@@ -475,7 +414,7 @@ impl Backups<'_> {
         }
         self.check_source(head, head.revision).await?;
         self.write_manifest(manifest).await?;
-        stored.add(manifest.clone());
+        stored.own.push(manifest.clone());
         Ok(manifest.clone())
     }
 
@@ -487,96 +426,17 @@ impl Backups<'_> {
         if let Some(record) = &backup.users {
             let folder = backup.folder();
             let bytes = self.storage.read(&format!("{folder}/{}", record.name)).await?;
-            decode_users(&folder, record, bytes, self.key)?;
+            decode_users(&folder, record, bytes, self.keys())?;
         }
         Ok(())
     }
 
-    async fn gather(&self, stream: &mut dyn ChangeStream, after: Revision, end: End) -> Result<Segment, BackupError> {
-        let mut segment = Segment {
-            batch: LoadBatch::default(),
-            through: after,
-            marks: Vec::new(),
-        };
-        stream.repeat_leases();
-        let mut bytes = 0;
-        while bytes < OBJECT_BYTES {
-            let next = match end {
-                End::Revision(last) if segment.through >= last => break,
-                End::Revision(_) => newer(stream, segment.through, BEHIND_MAX).await?,
-                End::Time(time) => match tokio::time::timeout_at(time, stream.next()).await {
-                    Ok(next) => next?,
-                    Err(_) => break,
-                },
-            };
-            bytes += next.batch.bytes();
-            segment.batch.leases.extend(next.batch.leases);
-            segment.batch.changes.extend(next.batch.changes);
-            segment.through = next.through;
-            let time = (self.now)();
-            if segment.marks.last().is_none_or(|mark| mark.time + MARK_SECONDS <= time) {
-                segment.marks.push(Mark {
-                    time,
-                    revision: next.through.0,
-                });
-            }
-        }
-        Ok(segment)
-    }
-
-    /// Writes a segment. `None`: nothing has changed, and the next one begins where the last one ended, so that there is no gap between
-    /// them. `saved` are the users that were saved last, and `present` those that were read after its last change.
-    async fn write_segment(
-        &self,
-        head: &Head,
-        after: Revision,
-        segment: Segment,
-        saved: Option<&Users>,
-        present: Option<&Users>,
-    ) -> Result<Option<Manifest>, BackupError> {
-        // Changes that may follow `auth enable` take the users along. The record after them may never be written.
-        let users = present.filter(|present| LoginNeed::of(saved) == LoginNeed::Open && present.needs_login());
-        // Also without changes: the watch of an empty cluster says nothing until that has reached `after`.
-        self.check_source(head, after).await?;
-        if segment.batch.is_empty() {
-            return Ok(None);
-        }
-        let content = Content::Changes {
-            after: after.0,
-            through: segment.through.0,
-        };
-        let mut manifest = self.manifest(head, content);
-        manifest.needs_login = LoginNeed::of(users.or(saved)) == LoginNeed::WithUsers;
-        let last = std::mem::replace(&mut manifest.marks, segment.marks);
-        if manifest.marks.last().map(|mark| mark.revision) != Some(segment.through.0) {
-            manifest.marks.extend(last);
-        }
-        let mut progress = Progress {
-            through: segment.through,
-            ..Progress::default()
-        };
-        progress.add(&segment.batch);
-        for piece in segment.batch.split(OBJECT_BYTES) {
-            self.write_object(&mut manifest, &piece).await?;
-        }
-        if let Some(users) = users {
-            self.write_users(&mut manifest, users).await?;
-        }
-        self.write_manifest(&manifest).await?;
-        (self.report)(progress);
-        Ok(Some(manifest))
-    }
-
-    /// Reads the users that were saved last; `None` if no backup has any that can be read. Then they are to be saved again.
-    async fn saved_users(&self, own: &[Manifest]) -> Result<Option<Users>, BackupError> {
-        let plan = catalog::plan_restore(own, Point::Latest).ok();
-        let Some((backup, record)) = plan.and_then(|plan| plan.users) else {
-            return Ok(None);
-        };
+    /// Reads the users that the writer has saved last; `None` if it has none that can be read. Then they are to be saved again.
+    async fn saved_users(&self, stored: &Stored) -> Option<Users> {
+        let (backup, record) = self.own_plan(stored)?.users?;
         let folder = backup.folder();
-        let read = self.storage.read(&format!("{folder}/{}", record.name)).await;
-        let users = read.and_then(|bytes| decode_users(&folder, record, bytes, self.key));
-        Ok(users.ok())
+        let bytes = self.storage.read(&format!("{folder}/{}", record.name)).await.ok()?;
+        decode_users(&folder, record, bytes, self.keys()).ok()
     }
 
     /// `None` if the login may not read them, and the saved ones may stand.
@@ -606,16 +466,15 @@ impl Backups<'_> {
             after: at.0,
             through: at.0,
         };
-        let mut manifest = self.manifest(head, content);
+        let mut manifest = self.manifest(head, content, self.format(self.tenant.cloned(), false)?);
         self.write_users(&mut manifest, &present).await?;
         self.write_manifest(&manifest).await?;
         Ok(Some(present))
     }
 
     async fn write_users(&self, manifest: &mut Manifest, users: &Users) -> Result<(), BackupError> {
-        let own = u32::from_le_bytes(random()?);
-        let (folder, name) = (manifest.folder(), format!("{own:08x}.users"));
-        let (record, bytes) = encode_users(&folder, &name, users, self.seal()?)?;
+        let (folder, name) = (manifest.folder(), "users");
+        let (record, bytes) = encode_users(&folder, name, users, self.seal()?)?;
         self.storage.write(&format!("{folder}/{name}"), bytes).await?;
         manifest.users = Some(record);
         Ok(())
@@ -630,13 +489,7 @@ impl Backups<'_> {
     }
 
     async fn write_object(&self, manifest: &mut Manifest, batch: &LoadBatch) -> Result<(), BackupError> {
-        // Two programs may save the same revision at once, with other leases and nonces. Whichever manifest stays must find
-        // its own objects.
-        let own = u32::from_le_bytes(random()?);
-        let (folder, name) = (
-            manifest.folder(),
-            format!("{:08}-{own:08x}.rows", manifest.objects.len()),
-        );
+        let (folder, name) = (manifest.folder(), format!("{:08}.rows", manifest.objects.len()));
         let (record, bytes) = encode_object(&folder, &name, batch, self.seal()?)?;
         self.storage.write(&format!("{folder}/{name}"), bytes).await?;
         manifest.objects.push(record);
@@ -649,77 +502,16 @@ impl Backups<'_> {
     }
 }
 
-/// Whether the newest backup of a cluster is of this keyspace, and not of an earlier one of its name.
-fn is_saved_last<'a>(backups: impl IntoIterator<Item = &'a Manifest>, head: &Head) -> bool {
-    let of_cluster = backups.into_iter().filter(|backup| backup.cluster == head.cluster);
-    let newest = of_cluster.max_by_key(|backup| backup.content.through());
-    newest.is_some_and(|newest| head.is_of(&newest.cluster, newest.keyspace_id))
-}
-
-/// Whether a keyspace's revisions go on from those of another one's newest backup.
-pub(crate) fn is_successor(head: &Head, newest: &Manifest) -> bool {
-    let through = newest.content.through();
-    // An import replaces a keyspace that never had a key, and keeps its source's revisions.
-    let was_unused = newest.cluster == head.cluster && through <= Revision(1);
-    let lead = if was_unused || clock_time(through).is_some() {
-        1
-    } else {
-        SUCCESSOR_LEAD
-    };
-    head.revision.0 >= through.0.saturating_add(lead)
-}
-
-/// Refuses the first backup of a keyspace that was neither restored from the backups that are there nor recovered from
-/// their cluster. A restore would take its keys for the newest ones.
-fn check_successor(stored: &Stored, head: &Head) -> Result<(), BackupError> {
-    let all = || stored.own.iter().chain(&stored.others);
-    if is_saved_last(all(), head) {
-        return Ok(());
-    }
-    let newest = all().max_by_key(|backup| backup.content.through());
-    match newest.filter(|newest| !is_successor(head, newest)) {
-        None => Ok(()),
-        Some(newest) if newest.cluster == head.cluster => Err(of_earlier_keyspace(newest)),
-        Some(newest) => Err(BackupError::Storage {
-            object: newest.keyspace.clone(),
-            why: format!(
-                "backups of another cluster ({}) are here; restore them into this cluster first, or use another folder",
-                newest.cluster
-            ),
-        }),
-    }
-}
-
-/// Refuses a keyspace that is older than its backups: it was made anew, and its revisions began again. The newest revision
-/// would be that of the former one, and be restored. `head` was read after the backups were listed, so no other program can have
-/// saved a newer revision.
-fn check_order(own: &[Manifest], head: &Head) -> Result<(), BackupError> {
-    match own.iter().find(|own| own.content.through() > head.revision) {
-        None => Ok(()),
-        Some(newer) => Err(of_earlier_keyspace(newer)),
-    }
-}
-
-fn of_earlier_keyspace(backup: &Manifest) -> BackupError {
-    BackupError::Storage {
-        object: backup.folder(),
-        why: "it is of an earlier keyspace of this name; use another name or another place".to_owned(),
-    }
-}
-
-/// When all keys of a cluster were written last; 0 if never.
-fn last_full(own: &[Manifest]) -> u64 {
-    // The newest by its revision: the time of an older one may be from a clock that was wrong.
-    let newest = own
-        .iter()
-        .rfind(|manifest| matches!(manifest.content, Content::Full { .. }));
-    newest.and_then(|full| full.marks.last()).map_or(0, |mark| mark.time)
-}
-
 /// Whether all keys are to be written again. Clocks may step: a last time that is far ahead was wrong, and would put off all
 /// later ones.
 pub(super) fn is_due(last: u64, every: u64, now: u64) -> bool {
     last.abs_diff(now) >= every
+}
+
+/// Two numbers that no other object has in its name. The first is from the system's clock, so that later ones come later.
+pub(crate) fn new_id() -> Result<String, BackupError> {
+    let nanoseconds = UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos();
+    Ok(format!("{nanoseconds:019}-{}", u32::from_le_bytes(random()?)))
 }
 
 pub(crate) fn random<const BYTES: usize>() -> Result<[u8; BYTES], BackupError> {

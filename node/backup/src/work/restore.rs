@@ -2,14 +2,14 @@
 
 use super::survivors::Survivors;
 use super::{Clients, Progress, Report, load, load_users};
-use crate::catalog::{Point, RestorePlan, check_no_gap, made, plan_restore, plan_with_key};
+use crate::catalog::{Point, RestorePlan, check_no_gap, made, plan_restore, plan_with_keys};
 use crate::format::{Key, decode_object, decode_users};
 use crate::history::Histories;
 use crate::manifest::{Content, Manifest, ObjectRecord};
 use crate::source::ENDED_TTL;
 use crate::source::prefix::KeyPrefix;
 use crate::storage::Storage;
-use crate::{BackupError, Change, LeaseId, LeaseRow, LoadBatch, LoginNeed, Revision, Target, Users, checkpoints};
+use crate::{BackupError, Change, LeaseId, LeaseRow, LoadBatch, LoginNeed, Revision, Target, Users, heartbeats};
 use althing_kv::load::revision_after;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -24,8 +24,8 @@ pub struct Restore<'a> {
     pub storage: &'a Storage,
     /// The keyspace's name there.
     pub keyspace: &'a str,
-    /// Decrypts them.
-    pub key: Option<&'a Key>,
+    /// Decrypt them.
+    pub keys: &'a [Key],
     /// Only keys that begin so; empty: all.
     pub prefix: Bytes,
     /// Is told how far it is.
@@ -114,7 +114,6 @@ impl Restore<'_> {
             (Some(named), _) => Some(histories.named(named)?),
             (None, Some(resumed)) => Some(resumed.cluster.clone()),
             (None, None) => {
-                histories.add_writers(self.storage).await?;
                 histories.narrow(|cluster, first| match point {
                     Point::Latest => true,
                     Point::Revision(_) => plan_restore(&of(cluster), point).is_ok(),
@@ -124,7 +123,7 @@ impl Restore<'_> {
             }
         };
         let manifests = cluster.map(|cluster| of(&cluster)).unwrap_or_default();
-        let point = checkpoints::resolve(self.storage, &manifests, point).await?;
+        let point = heartbeats::resolve(self.storage, &manifests, point).await?;
         if let Ok(plan) = plan_restore(&manifests, point) {
             // A later history begins far ahead.
             let end = manifests.last().map(|last| last.content.through());
@@ -162,8 +161,8 @@ impl Restore<'_> {
     /// As [`Self::run`], but for those of keys and of the keyspace. `Unfit` if no key has the prefix, or a neighbour's has.
     pub async fn find(&self, point: Point, options: RestoreOptions<'_>) -> Result<(String, LoginNeed), BackupError> {
         let manifests = self.choose_whole(point, None, options).await?.manifests;
-        let point = checkpoints::resolve(self.storage, &manifests, point).await?;
-        let plan = plan_with_key(&manifests, point, self.key.map(Key::encryption).as_ref())?;
+        let point = heartbeats::resolve(self.storage, &manifests, point).await?;
+        let plan = plan_with_keys(&manifests, point, self.keys)?;
         let mut need = LoginNeed::of(self.users(&plan).await?.as_ref());
         if need == LoginNeed::Open && self.may_be_after_auth_enable(&manifests, &plan).await {
             need = LoginNeed::WithoutUsers;
@@ -185,9 +184,11 @@ impl Restore<'_> {
             return false;
         };
         let bytes = self.storage.read(&path(part, next)).await;
-        let users = bytes.and_then(|bytes| decode_users(&part.folder(), next, bytes, self.key));
+        let users = bytes.and_then(|bytes| decode_users(&part.folder(), next, bytes, self.keys));
         // Those of another key, or damaged ones, count as the same if they are as long.
-        users.map_or(next.bytes != own.bytes, |users| users.needs_login())
+        users.map_or(next.unpacked_bytes() != own.unpacked_bytes(), |users| {
+            users.needs_login()
+        })
     }
 
     /// Reads the objects before the load does, so that a refusal leaves nothing half loaded.
@@ -233,7 +234,7 @@ impl Restore<'_> {
             return Ok(None);
         };
         let bytes = self.storage.read(&path(part, object)).await?;
-        let users = decode_users(&part.folder(), object, bytes, self.key)?;
+        let users = decode_users(&part.folder(), object, bytes, self.keys)?;
         let is_later = |segment: &&&Manifest| segment.content.through() > part.content.through();
         let needed_login = plan.segments.iter().filter(is_later).any(|segment| segment.needs_login);
         // The record of `auth enable` is lost.
@@ -243,7 +244,7 @@ impl Restore<'_> {
 
     async fn read(&self, part: &Manifest, object: &ObjectRecord) -> Result<LoadBatch, BackupError> {
         let bytes = self.storage.read(&path(part, object)).await?;
-        decode_object(&part.folder(), object, bytes, self.key)
+        decode_object(&part.folder(), object, bytes, self.keys)
     }
 
     /// Reads all segments. Their objects are numbered after those of the full backup.
@@ -286,14 +287,10 @@ impl Restore<'_> {
         options: RestoreOptions<'_>,
     ) -> Result<(Restored, String), BackupError> {
         let ChosenBackups { mut manifests, newest } = self.choose_whole(point, place.as_ref(), options).await?;
-        let point = checkpoints::resolve(self.storage, &manifests, point).await?;
-        let encryption = self.key.map(Key::encryption);
+        let point = heartbeats::resolve(self.storage, &manifests, point).await?;
         // The users of the revision may be later ones by now than those of the time that was asked for.
         let users_then = match (&place, point) {
-            (Some(_), Point::Time(_)) => {
-                self.users(&plan_with_key(&manifests, point, encryption.as_ref())?)
-                    .await?
-            }
+            (Some(_), Point::Time(_)) => self.users(&plan_with_keys(&manifests, point, self.keys)?).await?,
             _ => None,
         };
         let point = match &place {
@@ -330,7 +327,7 @@ impl Restore<'_> {
                 Point::Revision(Revision(place.through))
             }
         };
-        let plan = plan_with_key(&manifests, point, encryption.as_ref())?;
+        let plan = plan_with_keys(&manifests, point, self.keys)?;
         let objects = Vec::from_iter(plan.objects());
         let last = place.map(|place| place.last).unwrap_or_default();
         let done = objects.iter().position(|(part, object)| path(part, object) == last);

@@ -5,9 +5,9 @@ use super::compare::compare;
 use super::import::{self, Import};
 use super::restore::{self, REVISION_JUMP, Restore};
 use super::{Clients, Progress, newer};
-use crate::catalog::Point;
+use crate::catalog::{Point, Retention};
 use crate::format::{KEY_BYTES, Key, decode_object};
-use crate::manifest::{Content, MANIFEST, Manifest};
+use crate::manifest::{Content, MANIFEST, Manifest, Tenant, Writer as BackupWriter};
 use crate::source::snapshot::Snapshot;
 use crate::source::{ChangeStream, Changes, ENDED_TTL, Head, Page};
 use crate::storage::Storage;
@@ -23,11 +23,12 @@ use parking_lot::Mutex;
 use prost::Message;
 use std::collections::BTreeMap;
 use std::io::Cursor;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 mod changed_keys;
 mod damaged_backups;
+mod departed_tenants;
 mod end_state;
 mod ended_leases;
 mod histories;
@@ -35,10 +36,38 @@ mod merged_segments;
 mod saved_users;
 mod successors;
 mod tenants;
+mod times;
+mod writers;
 
 const LEASE: i64 = 7;
 
+static UNNAMED: LazyLock<BackupWriter> = LazyLock::new(|| BackupWriter::new(None, None));
+
 fn quietly(_: Progress) {}
+
+/// A schedule that keeps so many full backups.
+fn keeping(name: &str, fulls: u32) -> BackupWriter {
+    BackupWriter::new(Some(name.to_owned()), Some(Retention { fulls, seconds: None }))
+}
+
+fn tenant_of(uid: &str) -> Tenant {
+    Tenant {
+        name: "orders".to_owned(),
+        uid: uid.to_owned(),
+        moves: Default::default(),
+    }
+}
+
+fn reader<'a>(storage: &'a Storage, keyspace: &'a str) -> Restore<'a> {
+    Restore {
+        storage,
+        keyspace,
+        keys: &[],
+        prefix: Bytes::new(),
+        report: &quietly,
+        note: &|_| {},
+    }
+}
 
 /// Backups of the keyspace `orders`, without encryption.
 fn backups<'a>(source: &'a Etcd, storage: &'a Storage) -> Backups<'a> {
@@ -46,6 +75,8 @@ fn backups<'a>(source: &'a Etcd, storage: &'a Storage) -> Backups<'a> {
         source,
         storage,
         keyspace: "orders",
+        tenant: None,
+        writer: &UNNAMED,
         key: None,
         now: &|| 1_000,
         report: &quietly,
@@ -464,7 +495,7 @@ async fn a_backup_and_the_changes_after_it_restore_each_revision() {
         let restore = Restore {
             storage: &storage,
             keyspace: "orders",
-            key: None,
+            keys: &[],
             prefix: prefix.into(),
             report: &quietly,
             note: &|_| {},
@@ -492,7 +523,7 @@ async fn an_interrupted_restore_goes_on_although_all_keys_were_saved_again() {
     let restore = Restore {
         storage: &storage,
         keyspace: "orders",
-        key: None,
+        keys: &[],
         prefix: Bytes::new(),
         report: &quietly,
         note: &note,
@@ -520,7 +551,6 @@ async fn each_segment_has_the_leases_of_its_keys_because_those_before_it_may_not
     let rhythm = Rhythm {
         segment: Duration::from_millis(10),
         full_seconds: u64::MAX,
-        retention: None,
     };
     let write = async {
         // Another key after each backup, so that there are two segments after the one with all keys.
@@ -539,7 +569,7 @@ async fn each_segment_has_the_leases_of_its_keys_because_those_before_it_may_not
         let folder = manifest.folder();
         let object = &manifest.objects[0];
         let bytes = storage.read(&format!("{folder}/{}", object.name)).await.unwrap();
-        let batch = decode_object(&folder, object, bytes, None).unwrap();
+        let batch = decode_object(&folder, object, bytes, &[]).unwrap();
         assert_eq!(batch.leases.len(), 1, "{folder}");
     }
 }
@@ -558,16 +588,14 @@ async fn two_programs_that_save_the_same_revision_at_once_leave_a_whole_backup()
     let manifest = format!("{}/{MANIFEST}", first.folder());
     storage.store.delete(&Path::from(manifest.clone())).await.unwrap();
     let second = save_all(&backups).await.unwrap();
-    assert_eq!(second.folder(), first.folder());
+    assert_ne!(second.folder(), first.folder());
     storage.write(&manifest, first.encode().into()).await.unwrap();
-    // As after a compaction that overtakes the second one.
-    storage.delete_objects(&second).await.unwrap();
 
     let target = Loaded::default();
     let restore = Restore {
         storage: &storage,
         keyspace: "orders",
-        key: Some(&key),
+        keys: std::slice::from_ref(&key),
         prefix: Bytes::new(),
         report: &quietly,
         note: &|_| {},

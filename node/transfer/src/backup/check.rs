@@ -1,5 +1,6 @@
 //! Reads the newest backups whole, and loads nothing.
 
+use althing_admin::DEFAULT_KEYSPACE;
 use althing_admin::transfer::TransferReport;
 use althing_backup::catalog::Point;
 use althing_backup::owners::{Folder, Owner};
@@ -21,8 +22,8 @@ use crate::restore::cluster_history;
 pub enum CheckScope<'a> {
     /// Those of a name.
     Keyspace {
-        /// Their name in the location.
-        name: &'a str,
+        /// Their name in the location; `None`: all that it has.
+        name: Option<&'a str>,
         /// The UID of their tenant, if several have had the name.
         tenant: Option<&'a str>,
     },
@@ -37,13 +38,13 @@ pub async fn check(
     history: Option<&str>,
     frontend: &dyn Frontend,
 ) -> Result<TransferReport, TransferError> {
-    let (storage, key) = (&Storage::connect(&location.url).await?, location.key()?);
+    let (storage, keys) = (&Storage::connect(&location.url).await?, location.keys()?);
     let read = async |folder: Folder, history: Option<&str>| {
         let (name, clusters, meter) = (folder.name(), folder.clusters(), frontend.meter("reading"));
         let restore = Restore {
             storage,
             keyspace: name,
-            key: key.as_ref(),
+            keys: &keys,
             prefix: Default::default(),
             report: &*meter,
             note: &|_| {},
@@ -72,7 +73,10 @@ pub async fn check(
             ..TransferReport::default()
         })
     };
-    if let CheckScope::Keyspace { name, tenant } = scope {
+    if let CheckScope::Keyspace { name, tenant } = scope
+        && (name.is_some() || !location.means_cluster(storage, tenant.is_some()).await?)
+    {
+        let name = name.unwrap_or(DEFAULT_KEYSPACE);
         let folder = match tenant {
             Some(uid) => Folder::of(storage, name, Owner::new(uid)).await?,
             None => Folder::only(storage, name, None).await?,
@@ -93,6 +97,9 @@ pub async fn check(
             failures.join("\n"),
             reports.len()
         )));
+    }
+    if let ([only], CheckScope::Keyspace { .. }) = (&reports[..], scope) {
+        return Ok(only.clone());
     }
     Ok(TransferReport {
         summary: Vec::from_iter(reports.iter().map(|report| report.summary.as_str())).join("\n"),

@@ -9,20 +9,20 @@ use althing_admin::KeyspaceRequest;
 use althing_admin::tenants::{TenantInfo, TenantList, TenantPhase};
 use althing_admin::transfer::TransferReport;
 use althing_backup::cluster_index::{ClusterIndex, IndexedKeyspace};
+use althing_backup::departed;
+use althing_backup::heartbeats::SavedKeyspace;
 use althing_backup::manifest::Mark;
 use althing_backup::source::Source;
-use althing_backup::storage::Storage;
 use althing_backup::target::admin::AdminTarget;
-use althing_backup::writers::BackupWriter;
 use futures::StreamExt;
 use futures::future::{AbortHandle, abortable};
 use futures::stream::FuturesUnordered;
-use tracing::info;
+use tracing::{info, warn};
 
+use super::follower::note_fault;
 use super::follower_status::FollowerStatus;
 use super::queue::{SaveQueue, Timeouts};
-use super::writer::{announce, checkpoint};
-use super::{BackupRun, BackupSchedule, now, total};
+use super::{BackupRun, BackupSchedule, BackupScope, now, total};
 use crate::endpoints::Endpoints;
 use crate::error::TransferError;
 
@@ -30,6 +30,8 @@ use crate::error::TransferError;
 const LIST_INTERVAL: Duration = Duration::from_secs(5);
 /// A follower that lasts for so many segments works. Storage that only refuses writes lets it start.
 const STABLE_SEGMENTS: u32 = 3;
+/// Seconds between two looks of a follower at the index, if nothing changes. It is written again when it is a day old.
+const INDEX_LOOK_SECONDS: u64 = 3_600;
 /// How often tenants and layouts are listed until both lists agree. They differ if a tenant is deleted in between.
 const LIST_TRIES_MAX: u32 = 5;
 
@@ -83,13 +85,14 @@ async fn with_layouts(cluster: &AdminTarget) -> Result<(TenantList, Vec<Keyspace
     ))
 }
 
-/// Writes the index if it has changed, and returns it with its time. It waits for a backup of `default`, which shows that the
+/// Writes the index if it has changed or is a day old, and returns it with its time. It waits for a backup of `default`, which shows that the
 /// location is this cluster's: otherwise an empty cluster would displace a good index.
 async fn write_index(
-    storage: &Storage,
+    run: &BackupRun<'_>,
     cluster: &AdminTarget,
     saved_uids: &BTreeSet<String>,
 ) -> Result<Option<(u64, ClusterIndex)>, TransferError> {
+    let storage = run.storage;
     let before = ClusterIndex::read(storage, u64::MAX).await?;
     // After the index: a follower may have added a keyspace to it meanwhile.
     let (list, layouts) = with_layouts(cluster).await?;
@@ -113,21 +116,23 @@ async fn write_index(
         )
     });
     let old = before.as_ref().map(|(_, index)| index);
-    let index = ClusterIndex::of_tenants(old, &list, indexed.collect(), is_saved);
-    if old == Some(&index) {
+    let mut index = ClusterIndex::of_tenants(old, &list, indexed.collect(), is_saved);
+    let own = ClusterIndex::read_of(storage, Some(&list.cluster), u64::MAX).await?;
+    // With the tenants that can be brought back.
+    let purges = (
+        own.map(|(_, own)| own.purged).unwrap_or_default(),
+        &cluster.tenants().await?,
+    );
+    let warn = |error: &althing_backup::BackupError| warn!("the backups of a purged tenant are not deleted: {error}");
+    index.purged = departed::sweep(storage, &run.request.writer, purges, now(), &warn).await?;
+    if let Some((written, old)) = &before
+        && *old == index
+        && !ClusterIndex::is_old(storage, *written, now()).await?
+    {
         return Ok(before);
     }
     index.write(storage, since).await?;
     Ok(Some((since, index)))
-}
-
-/// This cluster, as a writer of all its keyspaces.
-pub(super) async fn writer(endpoints: &Endpoints) -> Result<BackupWriter, TransferError> {
-    let list = present(&endpoints.target()?).await?;
-    Ok(BackupWriter::of_all(
-        list.cluster,
-        list.tenants.into_iter().map(|tenant| tenant.name),
-    ))
 }
 
 /// Saves each keyspace once.
@@ -138,6 +143,7 @@ pub(super) async fn save(run: &BackupRun<'_>, endpoints: &Endpoints) -> Result<T
     for TenantInfo { name, .. } in tenants.extract_if(.., |tenant| tenant.phase == TenantPhase::Loading) {
         info!("{name} is being loaded, and is not backed up");
     }
+    let is_about_one = run.request.scope == BackupScope::Unnamed && tenants.len() == 1;
     let queue = SaveQueue {
         connect: async |tenant: &TenantInfo| {
             let source = endpoints.of_keyspace(&tenant.name).source().await?;
@@ -146,7 +152,10 @@ pub(super) async fn save(run: &BackupRun<'_>, endpoints: &Endpoints) -> Result<T
         },
         save: async |TenantInfo { name, .. }: &TenantInfo, source| {
             let backup = run.save(source, &endpoints.of_keyspace(name), name).await;
-            backup.inspect(|backup| info!("{}", backup.report.summary))
+            if let (Ok(backup), false) = (&backup, is_about_one) {
+                info!("{}", backup.report.summary);
+            }
+            backup
         },
         timeouts: Timeouts::DEFAULT,
     };
@@ -171,8 +180,11 @@ pub(super) async fn save(run: &BackupRun<'_>, endpoints: &Endpoints) -> Result<T
         keyspace_ids: saved.keys().copied().collect(),
         ..total(saved.values().map(|backup| &backup.report))
     };
+    if let Some(only) = saved.values().next().filter(|_| is_about_one) {
+        report = only.report.clone();
+    }
     let mut until = now();
-    match write_index(run.storage, &cluster, &uids).await {
+    match write_index(run, &cluster, &uids).await {
         Ok(Some((written, index))) => {
             until = until.max(written);
             report.from = index.restorable_from(|id| saved.get(&id)?.report.from);
@@ -181,19 +193,19 @@ pub(super) async fn save(run: &BackupRun<'_>, endpoints: &Endpoints) -> Result<T
         Ok(None) => failures.push("the index is not written, because default is not backed up".to_owned()),
         Err(error) => failures.push(format!("the index is not written: {error}")),
     }
-    if !saved.is_empty() {
-        let marks = saved.iter().map(|(id, backup)| {
-            (
-                *id,
-                Mark {
-                    time: until,
-                    revision: backup.head.revision.0,
-                },
-            )
-        });
-        checkpoint(run.storage, &list.cluster, None, &marks.collect()).await;
-        report.conflict = announce(run.storage, &writer(endpoints).await?).await;
-    }
+    let keyspaces = saved.iter().map(|(id, backup)| {
+        let saved = Mark {
+            time: until,
+            revision: backup.head.revision.0,
+        };
+        let name = backup.report.name.clone().unwrap_or_default();
+        (*id, SavedKeyspace { name, saved })
+    });
+    // One that has failed may have older backups.
+    let oldest = saved.values().filter_map(|backup| backup.report.from).min();
+    let oldest = oldest.filter(|_| failures.is_empty());
+    let ended = run.end_run(&list.cluster, None, keyspaces.collect(), oldest).await;
+    report.conflict = ended.flatten();
     if !failures.is_empty() {
         let why = format!(
             "{}\n  {} other keyspaces are backed up",
@@ -232,7 +244,7 @@ async fn follow_keyspace(
         };
         if let Err(error) = ended {
             let failure = format!("keyspace {name}: {error}");
-            info!("{failure}");
+            warn!("{failure}");
             status.state().saved.remove(&id);
             // A single failure is normal, as when a tenant enables authentication.
             if std::mem::replace(&mut has_failed, true) {
@@ -286,20 +298,30 @@ pub(super) async fn follow(
                 .iter()
                 .filter(|tenant| status.state().saved.contains_key(&tenant.keyspace_id));
             let uids = BTreeSet::from_iter(saved.map(|tenant| tenant.uid.clone()));
-            let state = Some((listed.tenants.clone(), listed.orders, layouts, uids.clone()));
+            let changes = (listed.tenants.clone(), listed.orders, listed.purged, layouts);
+            let state = Some((changes, uids.clone(), now() / INDEX_LOOK_SECONDS));
             // Requests to the storage cost money.
             if state != indexed {
-                write_index(run.storage, &cluster, &uids).await?;
+                // New tenants are followed even so.
+                if let Err(error) = write_index(run, &cluster, &uids).await {
+                    note_fault(status, &error);
+                    return Ok(listed.tenants);
+                }
                 indexed = state;
             }
+            status.state().fault = None;
             Ok::<_, TransferError>(listed.tenants)
         };
         let mut list = std::pin::pin!(list);
-        tenants = loop {
+        let listed = loop {
             tokio::select! {
-                listed = &mut list => break listed?,
+                listed = &mut list => break listed,
                 Some(_) = followers.next() => {}
             }
         };
+        match listed {
+            Ok(listed) => tenants = listed,
+            Err(error) => note_fault(status, &error),
+        }
     }
 }

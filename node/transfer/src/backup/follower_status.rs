@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use althing_admin::transfer::{KeyspaceProgress, TransferReport};
-use althing_backup::manifest::Mark;
+use althing_backup::heartbeats::SavedKeyspace;
 use axum::routing::get;
 use axum::{Json, Router};
 use parking_lot::{Mutex, MutexGuard};
@@ -17,8 +17,8 @@ use crate::error::TransferError;
 #[derive(Default)]
 pub(super) struct FollowerState {
     /// The newest saved point of each that is being followed.
-    pub(super) saved: BTreeMap<u32, Mark>,
-    /// Up to when each can be restored. An idle one gets further only by a checkpoint.
+    pub(super) saved: BTreeMap<u32, SavedKeyspace>,
+    /// Up to when each can be restored. An idle one gets further only by a heartbeat.
     pub(super) until: BTreeMap<u32, u64>,
     /// When its oldest backup was made.
     pub(super) from: BTreeMap<u32, u64>,
@@ -26,14 +26,20 @@ pub(super) struct FollowerState {
     pub(super) cluster: String,
     /// Why one keeps failing.
     pub(super) failures: BTreeMap<u32, String>,
+    /// A failure that is not one keyspace's among several, with its time.
+    pub(super) fault: Option<(u64, String)>,
+    /// Whether any keyspace has been saved.
+    pub(super) has_begun: bool,
     /// Another cluster writes to the location too.
     pub(super) conflict: Option<String>,
 }
 
 impl FollowerState {
     /// Notes a saved point, and returns whether it is the keyspace's first.
-    pub(super) fn save(&mut self, id: u32, mark: Mark) -> bool {
-        let before = self.saved.insert(id, mark);
+    pub(super) fn save(&mut self, id: u32, keyspace: SavedKeyspace) -> bool {
+        self.has_begun = true;
+        let mark = keyspace.saved;
+        let before = self.saved.insert(id, keyspace).map(|before| before.saved);
         if before.is_none_or(|before| before.revision != mark.revision) {
             self.extend(id, mark.time);
         }
@@ -64,7 +70,9 @@ impl FollowerStatus {
 
     fn report(&self, all_keyspaces: bool) -> TransferReport {
         let state = self.state();
-        let newest = state.saved.values().max_by_key(|mark| mark.time);
+        let marks = state.saved.values().map(|keyspace| keyspace.saved);
+        let newest = marks.max_by_key(|mark| mark.time);
+        let fault = state.fault.as_ref().map(|(_, fault)| fault);
         let keyspace = |id: &u32| {
             let progress = KeyspaceProgress {
                 from: state.from.get(id).copied(),
@@ -76,7 +84,7 @@ impl FollowerStatus {
         let healthy = state.saved.keys().filter(|id| !state.failures.contains_key(id));
         TransferReport {
             keyspace_ids: state.saved.keys().copied().collect(),
-            failure: state.failures.values().next().cloned(),
+            failure: fault.or(state.failures.values().next()).cloned(),
             conflict: state.conflict.clone(),
             until: healthy.filter_map(|id| state.until.get(id)).max().copied(),
             revision: newest.filter(|_| !all_keyspaces).map(|mark| mark.revision),
@@ -109,16 +117,18 @@ impl FollowerStatus {
 
 #[cfg(test)]
 mod tests {
+    use althing_backup::manifest::Mark;
     use serde_json::json;
 
     use super::*;
 
     #[test]
-    fn a_failure_marks_one_keyspace_and_an_idle_one_advances_by_its_checkpoint() {
+    fn a_failure_marks_one_keyspace_and_an_idle_one_advances_by_its_heartbeat() {
         let status = FollowerStatus::default();
         status.state().failures.insert(2, "broken".to_owned());
         for time in [100, 110] {
-            status.state().save(1, Mark { time, revision: 5 });
+            let (name, saved) = ("blue".to_owned(), Mark { time, revision: 5 });
+            status.state().save(1, SavedKeyspace { name, saved });
             assert_eq!(status.report(true).to_json()["until"], 100);
         }
         status.state().extend(1, 110);

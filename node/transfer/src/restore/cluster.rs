@@ -8,17 +8,18 @@ use althing_admin::DEFAULT_KEYSPACE;
 use althing_admin::tenants::{OrderState, TenantPhase};
 use althing_admin::transfer::{TransferReport, cluster_in_use};
 use althing_admin::{KeyspaceRequest, KeyspaceStatus, Partitioning};
-use althing_backup::catalog::{Point, plan_with_key, saved_by};
+use althing_backup::catalog::{Point, date, plan_restore, plan_with_keys};
 use althing_backup::format::Key;
+use althing_backup::heartbeats::{self, Surroundings};
 use althing_backup::history::ClusterHistory;
 use althing_backup::owners::{Folder, name_of};
 use althing_backup::storage::Storage;
 use althing_backup::work::restore::{REVISION_JUMP, clock_time};
 use althing_backup::{BackupError, Revision};
 use futures::{StreamExt, stream};
-use tracing::info;
+use tracing::{info, warn};
 
-use super::{RestoreRun, folders};
+use super::{RestoreRun, RestoreScope, folders};
 use crate::backup::total;
 use crate::destination::{check_default_replaceable, list_tenants};
 use crate::endpoints::Endpoints;
@@ -96,11 +97,11 @@ async fn present(endpoints: &Endpoints) -> Result<Vec<KeyspaceStatus>, TransferE
 }
 
 /// What is left to restore, with `default` last: the keyspaces of the index, and those that are declared here. If none has a backup
-/// that the key opens, that is found before anything changes.
+/// that the keys open, or the backups cannot give the time, that is found before anything changes.
 async fn pending_loads(
     history: &ClusterHistory,
     storage: &Storage,
-    key: Option<&Key>,
+    keys: &[Key],
     endpoints: &Endpoints,
     point: Point,
 ) -> Result<Vec<PendingLoad>, TransferError> {
@@ -125,23 +126,32 @@ async fn pending_loads(
                 .chain(history.index.keyspaces.keys()),
         );
     }
+    let surroundings = match time_of(point) {
+        Some(time) => Surroundings::read(storage, &history.cluster, time).await?,
+        None => Surroundings::default(),
+    };
     let mut loads = Vec::new();
     for name in names {
-        let mut through = 0;
+        let (mut through, mut lacks_time) = (0, false);
         let backup = async {
             let folder = history.folder(storage, name).await?;
             let mut manifests = storage.list_readable(folder.name()).await?.0.manifests;
             manifests.retain(|manifest| manifest.cluster == history.cluster);
-            let point = time_of(point).map_or(point, |time| saved_by(&manifests, time));
-            through = plan_with_key(&manifests, point, key.map(Key::encryption).as_ref())?
-                .through
-                .0;
+            let point = heartbeats::resolve(storage, &manifests, point).await?;
+            lacks_time = plan_restore(&manifests, point).is_err() && plan_restore(&manifests, Point::Latest).is_ok();
+            through = plan_with_keys(&manifests, point, keys)?.through.0;
             Ok((folder, point))
         };
         let backup = backup.await;
         if find(name).is_some_and(|found| is_restored(found, through)) {
             info!("{name} is restored already");
             continue;
+        }
+        if let Err(why) = &backup
+            && lacks_time
+            && !fails_alone(history, &surroundings, name)
+        {
+            return Err(time_refusal(name, why, &surroundings));
         }
         let saved = history.index.keyspaces.get(name).map(|saved| saved.layout.clone());
         let layout = find(name)
@@ -166,6 +176,23 @@ async fn pending_loads(
         return Err(TransferError::new(format!("keyspace {}: {why}", endpoints.keyspace)));
     }
     Ok(loads)
+}
+
+/// Whether a keyspace that lacks a time must not hold up the others: its backups were failing then, or its tenant has left since.
+fn fails_alone(history: &ClusterHistory, surroundings: &Surroundings, name: &str) -> bool {
+    let known = history.index.keyspaces.get(name).zip(surroundings.saved_next.as_ref());
+    history.departed.contains(name) || known.is_some_and(|(keyspace, saved)| !saved.contains(&keyspace.id))
+}
+
+fn time_refusal(name: &str, why: &BackupError, surroundings: &Surroundings) -> TransferError {
+    let mut refusal = TransferError::refusal(format!("keyspace {name}: {why}"));
+    let nearest = Vec::from_iter(surroundings.nearest.iter().copied().map(date)).join(" and ");
+    if !nearest.is_empty() {
+        refusal.add_line(&format!(
+            "the nearest times at which all keyspaces were saved are {nearest}"
+        ));
+    }
+    refusal
 }
 
 fn time_of(point: Point) -> Option<u64> {
@@ -228,7 +255,7 @@ pub(super) async fn restore(
     let RestoreRun {
         request,
         storage,
-        key,
+        keys,
         stages,
     } = *run;
     let tenants = list_tenants(&endpoints.target()?).await?;
@@ -236,7 +263,7 @@ pub(super) async fn restore(
     let (url, own) = (&request.location.url, &tenants.cluster);
     let history = history(storage, url, (request.history.as_deref(), Some(own)), time_of(point)).await?;
     let cluster = history.cluster.as_str();
-    let list = async || pending_loads(&history, storage, key, endpoints, point).await;
+    let list = async || pending_loads(&history, storage, keys, endpoints, point).await;
     let close = async |load: &PendingLoad| {
         let uid = load
             .backup
@@ -262,13 +289,16 @@ pub(super) async fn restore(
         restored.map_err(|failure| format!("keyspace {}: {}", load.endpoints.keyspace, failure))
     };
     let (others, last) = loads.split_at(loads.partition_point(|load| load.endpoints.keyspace != DEFAULT_KEYSPACE));
+    let is_about_one = matches!(request.scope, RestoreScope::Unnamed) && loads.len() == 1;
     let (mut reports, mut failures) = (Vec::new(), Vec::new());
     for group in [others, last] {
         let mut results = stream::iter(group).map(&restore).buffer_unordered(CONCURRENT_LOADS_MAX);
         while let Some(restored) = results.next().await {
             match restored {
                 Ok(report) => {
-                    info!("{}", report.summary);
+                    if !is_about_one {
+                        info!("{}", report.summary);
+                    }
                     reports.push(report);
                 }
                 Err(failure) => failures.push(failure),
@@ -280,6 +310,9 @@ pub(super) async fn restore(
     stages.has_closed.set(false);
     let mut names: BTreeSet<&String> = history.index.keyspaces.keys().collect();
     names.extend(loads.iter().map(|load| &load.endpoints.keyspace));
+    for name in history.departed.iter().filter(|name| !names.contains(name)) {
+        warn!("{name} is left out: its tenant has departed since, and its backups are deleted");
+    }
     for name in storage
         .keyspaces()
         .await
@@ -288,7 +321,7 @@ pub(super) async fn restore(
         .filter(|name| !names.contains(name) && name_of(name) == *name)
     {
         info!(
-            "{name} has backups too, and was dropped, is a rollback's saved copy or is another cluster's: to restore it, add --keyspace {name} in place of --all-keyspaces"
+            "{name} has backups too, and was dropped, is a rollback's saved copy or is another cluster's: to restore it, name it alone with --keyspace {name}"
         );
     }
     if !failures.is_empty() {
@@ -303,6 +336,9 @@ pub(super) async fn restore(
             ..TransferReport::default()
         };
         return Err(TransferError::partial(failure, done));
+    }
+    if let Some(only) = reports.pop_if(|_| is_about_one) {
+        return Ok(only);
     }
     Ok(TransferReport {
         summary: format!(

@@ -8,7 +8,7 @@ use althing_admin::staging::FreezeRequest;
 use althing_admin::tenants::{Order, OrderState, TenantInfo, TenantList, TenantPhase, state_id};
 use althing_admin::transfer::TransferReport;
 use althing_backup::catalog::Point;
-use althing_backup::manifest::Manifest;
+use althing_backup::manifest::{Manifest, Tenant, Writer};
 use althing_backup::owners::{self, Folder, Owner};
 use althing_backup::source::etcd::EtcdSource;
 use althing_backup::storage::Storage;
@@ -31,6 +31,8 @@ use crate::stages::{FREEZES_MAX, not_swapped, open_stage, swap_unsaved};
 const CONCURRENT_LISTINGS_MAX: usize = 16;
 /// The holder of all orders that are given without --holder.
 const BY_HAND: &str = "cli";
+/// The writer of the keys that a rollback replaces. It deletes nothing.
+const WRITER: &str = "rollback";
 /// For a keyspace that is being created or dropped.
 const KEYSPACE_WAIT: Duration = Duration::from_secs(30);
 /// For a response of the keyspace, before --force gives its keys up: several elections.
@@ -147,8 +149,7 @@ pub(super) async fn roll_back(
     restored.revision = if let Some(tenant) = serving
         && let Some((source, _)) = connect(endpoints, tenant, rollback.force).await?
     {
-        owners::record(run.storage, save_as, &list.cluster, &tenant.uid).await?;
-        swap.after_saving(&source, save_as).await?
+        swap.after_saving(&source, tenant, save_as).await?
     } else {
         if serving.is_some() {
             warn!("{keyspace} does not respond, so its present keys are not saved");
@@ -262,13 +263,24 @@ struct Swap<'a> {
 }
 
 impl Swap<'_> {
-    async fn after_saving(&self, source: &EtcdSource, save_as: &str) -> Result<Revision, TransferError> {
+    async fn after_saving(
+        &self,
+        source: &EtcdSource,
+        tenant: &TenantInfo,
+        save_as: &str,
+    ) -> Result<Revision, TransferError> {
         let (keyspace, meter) = (&self.target.keyspace, self.run.stages.frontend.meter("backing up"));
         let backups = Backups {
             source,
             storage: self.run.storage,
             keyspace: save_as,
-            key: self.run.key,
+            tenant: Some(&Tenant {
+                name: tenant.name.clone(),
+                uid: tenant.uid.clone(),
+                moves: Default::default(),
+            }),
+            writer: &Writer::new(Some(WRITER.to_owned()), None),
+            key: self.run.keys.first(),
             now: &now,
             report: &*meter,
         };

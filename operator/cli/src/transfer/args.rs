@@ -16,9 +16,9 @@ fn id(text: &str) -> Result<String, &'static str> {
 /// What to do with a whole keyspace.
 #[derive(Subcommand, Debug)]
 pub(crate) enum Data {
-    /// Back up a keyspace to a directory or to S3: full, incremental or continuous
+    /// Back up all keyspaces, or one, to a directory or to S3: full, incremental or continuous
     Backup(Backup),
-    /// Restore a keyspace from its backups, optionally to a revision or a point in time
+    /// Restore all keyspaces, or one, from their backups, optionally to a revision or a point in time
     Restore(Restore),
     /// Migrate a keyspace from a running etcd, or from an etcd snapshot file
     Import(Import),
@@ -34,7 +34,7 @@ pub(crate) struct Members {
     /// The cluster [default: the only one]
     #[arg(long, value_name = "NAME")]
     pub(crate) cluster: Option<String>,
-    /// One of its keyspaces [default: default]
+    /// One of its keyspaces [default: all for backup and restore, else default]
     #[arg(long, value_name = "NAME")]
     pub(crate) keyspace: Option<String>,
     /// Client endpoints of any other cluster
@@ -86,9 +86,9 @@ pub(crate) struct BackupPlace {
     /// Name of the backups in that location [default: the keyspace's]
     #[arg(long, value_name = "NAME")]
     pub(crate) name: Option<String>,
-    /// File with the key that encrypts them: 32 random bytes in base64 (`openssl rand -base64 32`)
+    /// File with the key that encrypts them: 32 random bytes in base64 (`openssl rand -base64 32`). Repeat it for backups with earlier keys; the first one encrypts
     #[arg(long, value_name = "FILE", env = "ALTHING_BACKUP_KEY_FILE")]
-    pub(crate) key_file: Option<PathBuf>,
+    pub(crate) key_file: Option<Vec<PathBuf>>,
 }
 
 /// Flags of `backup`.
@@ -98,7 +98,7 @@ pub(crate) struct Backup {
     pub(crate) place: BackupPlace,
     #[command(flatten)]
     pub(crate) members: Members,
-    /// All keyspaces with their layouts and users, also later ones; --endpoint then needs --admin
+    /// All keyspaces with their layouts and users, also later ones, as without --keyspace and --name; --endpoint then needs --admin
     #[arg(long, conflicts_with_all = ["keyspace", "name", "list"])]
     pub(crate) all_keyspaces: bool,
     /// With --follow: serve the progress as JSON on this port
@@ -113,10 +113,13 @@ pub(crate) struct Backup {
     /// With --follow: interval between incremental backups (the RPO)
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) every: u64,
-    /// With --follow: interval between full backups
+    /// With --follow or --changes: interval between full backups
     #[arg(long, value_name = "HOURS", default_value_t = 24, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) full_every: u64,
-    /// Keep this many full backups with their increments, and delete older ones [default: delete nothing]
+    /// Whose backups these are, such as a schedule's name. No writer deletes another's [default: one for each retention]
+    #[arg(long, value_name = "NAME", env = "ALTHING_BACKUP_WRITER", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(crate) writer: Option<String>,
+    /// Keep this many of the writer's full backups with their increments, and delete its older ones [default: delete nothing]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) keep: Option<u32>,
     /// With --keep: also keep what point-in-time recovery needs for this many days
@@ -134,9 +137,8 @@ pub(crate) struct Backup {
     /// With --check: the tenant whose backups to verify, if several have had the name
     #[arg(long, value_name = "UID", requires = "check", conflicts_with = "all_keyspaces", value_parser = id)]
     pub(crate) tenant: Option<String>,
-    /// Delete all backups that this cluster has written to the location, of all keyspaces
-    #[arg(long, value_name = "CLUSTER_ID", conflicts_with_all = ["changes", "follow", "keep", "list", "check", "name", "keyspace"])]
-    pub(crate) delete_history: Option<String>,
+    #[command(flatten)]
+    pub(crate) delete_history: Option<HistoryDeletion>,
     /// Output format
     #[arg(long, short, value_enum, default_value_t = Output::Table)]
     pub(crate) output: Output,
@@ -150,6 +152,18 @@ pub(crate) struct Backup {
     pub(crate) user_secret: Option<String>,
 }
 
+/// Whose backups are deleted.
+#[derive(Args, Debug)]
+#[group(multiple = false, conflicts_with_all = ["changes", "follow", "keep", "list", "check", "name", "keyspace"])]
+pub(crate) struct HistoryDeletion {
+    /// Delete all backups that this cluster has written to the location, of all keyspaces
+    #[arg(long = "delete-history", value_name = "CLUSTER_ID")]
+    pub(crate) of_cluster: Option<String>,
+    /// Delete all backups of this departed tenant in the location, also those of its rollbacks
+    #[arg(long = "delete-tenant", value_name = "UID", value_parser = id)]
+    pub(crate) of_tenant: Option<String>,
+}
+
 /// Flags of `restore`.
 #[derive(Args, Debug)]
 pub(crate) struct Restore {
@@ -157,7 +171,7 @@ pub(crate) struct Restore {
     pub(crate) place: BackupPlace,
     #[command(flatten)]
     pub(crate) members: Members,
-    /// All keyspaces of a backup with --all-keyspaces, into a cluster without keys
+    /// All keyspaces, as without --keyspace and --name, into a cluster without keys
     #[arg(long, conflicts_with_all = ["keyspace", "name", "revision", "prefix"])]
     pub(crate) all_keyspaces: bool,
     /// Restore to this revision [default: the newest one]
@@ -166,7 +180,7 @@ pub(crate) struct Restore {
     /// Restore to this point in time, such as 2026-01-31T12:00:00Z
     #[arg(long, value_name = "TIME", conflicts_with = "revision")]
     pub(crate) time: Option<String>,
-    /// The cluster whose backups to take, if several have written to the location at the same time
+    /// The cluster whose backups to take, if several have written to the location
     #[arg(long, value_name = "CLUSTER_ID")]
     pub(crate) history: Option<String>,
     /// Roll back the keyspace in place: back up its present keys under this new name in the location, then replace them. Its users stay
@@ -376,7 +390,16 @@ mod tests {
             ),
             ("backup backups --changes --follow", false),
             ("backup backups --keep-days 30", false),
-            ("backup backups --list -o json", true),
+            ("backup backups --list -o json --key-file new --key-file old", true),
+            ("backup backups --delete-tenant 6b3f0c1d9e2a4785-12", true),
+            (
+                "backup backups --delete-tenant 6b3f0c1d9e2a4785-12 --keyspace blue",
+                false,
+            ),
+            (
+                "backup backups --delete-tenant 6b3f0c1d9e2a4785-12 --delete-history a1",
+                false,
+            ),
             ("restore backups --revision 12 --keyspace again", true),
             ("restore backups --revision 12 --time 2026-01-31T12:00:00Z", false),
             ("restore backups --admin http://10.0.0.1:2381 --cluster orders", false),

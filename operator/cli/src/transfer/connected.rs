@@ -1,5 +1,7 @@
 //! Directs a command about a whole keyspace to the one that `althing connect` has chosen.
 
+use althing_admin::DEFAULT_KEYSPACE;
+
 use super::args::{Data, Members};
 use super::requests::ClusterFinder;
 use crate::connection::Connection;
@@ -14,7 +16,7 @@ pub(super) async fn follow(data: &mut Data, finder: ClusterFinder<'_>) -> Result
         Data::Backup(args) if args.list || args.check || args.delete_history.is_some() => {
             // These ask no cluster, so only the keyspace's name counts. They print the name that they have used.
             if args.members.keyspace.is_none() && !args.all_keyspaces {
-                args.members.keyspace = connection.local_keyspace();
+                args.members.keyspace = connection.local_keyspace().filter(|name| name != DEFAULT_KEYSPACE);
             }
             return Ok(());
         }

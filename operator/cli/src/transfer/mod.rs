@@ -10,7 +10,6 @@ mod meter;
 mod requests;
 mod terminal;
 
-use althing_admin::DEFAULT_KEYSPACE;
 use althing_admin::transfer::TransferReport;
 use althing_transfer::backup::{self, CheckScope};
 use althing_transfer::{TransferError, import, migration, restore};
@@ -58,29 +57,26 @@ pub(crate) async fn run(mut data: Data, place: &Place, plugin: bool) -> Result<(
     }
 }
 
-impl Backup {
-    /// Of the backups in their location.
-    fn name(&self) -> &str {
-        let named = self.place.name.as_ref().or(self.members.keyspace.as_ref());
-        named.map_or(DEFAULT_KEYSPACE, String::as_str)
-    }
-}
-
 async fn back_up(args: &Backup, finder: ClusterFinder<'_>, terminal: &Terminal) -> Result<TransferReport, Error> {
     let request = args.request();
-    Ok(if let Some(cluster) = &args.delete_history {
-        backup::delete_history(&args.place.url, cluster).await?
-    } else if args.check {
-        let (name, tenant) = (args.name(), args.tenant.as_deref());
-        let scope = if args.all_keyspaces {
-            CheckScope::Cluster
+    let deletion = args.delete_history.as_ref();
+    Ok(
+        if let Some(cluster) = deletion.and_then(|deletion| deletion.of_cluster.as_ref()) {
+            backup::delete_history(&args.place.url, cluster).await?
+        } else if let Some(uid) = deletion.and_then(|deletion| deletion.of_tenant.as_ref()) {
+            backup::delete_tenant(&args.place.url, uid).await?
+        } else if args.check {
+            let (name, tenant) = (args.place.named(&args.members), args.tenant.as_deref());
+            let scope = if args.all_keyspaces {
+                CheckScope::Cluster
+            } else {
+                CheckScope::Keyspace { name, tenant }
+            };
+            backup::check(&request.location, scope, args.history.as_deref(), terminal).await?
         } else {
-            CheckScope::Keyspace { name, tenant }
-        };
-        backup::check(&request.location, scope, args.history.as_deref(), terminal).await?
-    } else {
-        backup::run(&request, finder.endpoints(&args.members).await?, terminal).await?
-    })
+            backup::run(&request, finder.endpoints(&args.members).await?, terminal).await?
+        },
+    )
 }
 
 async fn import(args: &Import, finder: ClusterFinder<'_>, terminal: &Terminal) -> Result<TransferReport, Error> {

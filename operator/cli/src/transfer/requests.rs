@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use althing_backup::Revision;
 use althing_backup::catalog::{Point, Retention};
-use althing_transfer::backup::{BackupMode, BackupRequest, BackupSchedule};
+use althing_backup::manifest::Writer;
+use althing_transfer::backup::{BackupMode, BackupRequest, BackupSchedule, BackupScope};
 use althing_transfer::import::EtcdOptions;
 use althing_transfer::migration::{ImportRequest, MigrationRequest, MigrationSource, SwitchResolution};
 use althing_transfer::restore::{RestoreRequest, RestoreScope, RollbackOrder};
@@ -136,8 +137,13 @@ impl BackupPlace {
         BackupLocation {
             url: self.url.clone(),
             name: self.name.clone(),
-            key_file: self.key_file.clone(),
+            key_files: self.key_file.clone().unwrap_or_default(),
         }
+    }
+
+    /// Of the one keyspace's backups, if the flags name one.
+    pub(super) fn named<'a>(&'a self, members: &'a Members) -> Option<&'a str> {
+        self.name.as_deref().or(members.keyspace.as_deref())
     }
 }
 
@@ -146,20 +152,25 @@ impl Backup {
         let mode = match (self.follow, self.changes) {
             (true, _) => BackupMode::Continuous(BackupSchedule {
                 every: Duration::from_secs(self.every),
-                full_every: Duration::from_secs(self.full_every.saturating_mul(HOUR_SECONDS)),
                 status_port: self.status_port,
             }),
             (false, true) => BackupMode::Changes,
             (false, false) => BackupMode::Full,
         };
+        let retention = self.keep.map(|fulls| Retention {
+            fulls,
+            seconds: self.keep_days.map(|days| days.saturating_mul(DAY_SECONDS)),
+        });
         BackupRequest {
             location: self.place.location(),
-            all_keyspaces: self.all_keyspaces,
+            scope: match self.place.named(&self.members) {
+                Some(_) => BackupScope::Keyspace,
+                None if self.all_keyspaces => BackupScope::Cluster,
+                None => BackupScope::Unnamed,
+            },
             mode,
-            retention: self.keep.map(|fulls| Retention {
-                fulls,
-                seconds: self.keep_days.map(|days| days.saturating_mul(DAY_SECONDS)),
-            }),
+            full_every: Duration::from_secs(self.full_every.saturating_mul(HOUR_SECONDS)),
+            writer: Writer::new(self.writer.clone(), retention),
         }
     }
 }
@@ -188,6 +199,7 @@ impl Restore {
                 force: self.force,
             }),
             None if self.all_keyspaces => RestoreScope::Cluster,
+            None if self.place.named(&self.members).is_none() => RestoreScope::Unnamed,
             None => RestoreScope::Keyspace,
         };
         Ok(RestoreRequest {

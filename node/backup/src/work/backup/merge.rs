@@ -19,7 +19,7 @@ const REPLACED_SECONDS: u64 = 43_200;
 const AT_ONCE: usize = 16;
 
 impl Backups<'_> {
-    /// Deletes segments that were merged before, and merges others.
+    /// Deletes segments that were merged before, and merges others. All are the writer's own.
     pub(super) async fn merge(&self, manifests: &[Manifest]) -> Result<(), BackupError> {
         for (merged, parts) in replaced(manifests) {
             let newest = self.storage.newest(&merged.folder()).await?;
@@ -43,7 +43,8 @@ impl Backups<'_> {
     }
 
     async fn write_merged(&self, segments: &[&Manifest]) -> Result<(), BackupError> {
-        let Some(mut manifest) = merged(segments) else {
+        let tenant = segments.last().and_then(|last| last.tenant()).cloned();
+        let Some(mut manifest) = merged(segments, self.format(tenant, false)?) else {
             return Ok(());
         };
         let mut objects = Vec::new();
@@ -79,7 +80,7 @@ impl Backups<'_> {
     pub(super) async fn read(&self, segment: &Manifest, object: &ObjectRecord) -> Result<LoadBatch, BackupError> {
         let folder = segment.folder();
         let bytes = self.storage.read(&format!("{folder}/{}", object.name)).await?;
-        decode_object(&folder, object, bytes, self.key)
+        decode_object(&folder, object, bytes, self.keys())
     }
 }
 

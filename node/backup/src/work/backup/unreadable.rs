@@ -38,7 +38,13 @@ impl Stored {
     /// The revisions from each unreadable full backup to the next readable one. Retention cannot judge their segments.
     pub(super) fn unjudged(&self) -> Vec<RangeInclusive<i64>> {
         let range = |backup: &UnreadableBackup| {
-            let Content::Full { revision } = backup.content? else {
+            // From format 2 on, its folder has the name of all changes after revision 0.
+            let (Content::Full { revision }
+            | Content::Changes {
+                after: 0,
+                through: revision,
+            }) = backup.content?
+            else {
                 return None;
             };
             let next = self.readable_fulls().filter(|full| full.0 >= revision).min();

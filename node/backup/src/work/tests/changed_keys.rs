@@ -17,7 +17,7 @@ fn restore_of<'a>(storage: &'a Storage, key: Option<&'a Key>) -> Restore<'a> {
     Restore {
         storage,
         keyspace: "orders",
-        key,
+        keys: key.map_or(&[], std::slice::from_ref),
         prefix: Bytes::new(),
         report: &quietly,
         note: &|_| {},
@@ -37,7 +37,6 @@ async fn follow_until(backups: &Backups<'_>, saved: usize) {
     let rhythm = Rhythm {
         segment: Duration::from_millis(10),
         full_seconds: u64::MAX,
-        retention: None,
     };
     let enough = async {
         while backups.storage.manifests("orders").await.unwrap().len() < saved {
@@ -107,6 +106,15 @@ async fn segments_of_the_old_key_after_a_backup_with_the_new_one_are_refused_unt
     assert!(refused.contains(&old.id), "{refused}");
     assert!(refused.contains("or restore revision 11"), "{refused}");
     assert!(target.rows().is_empty());
+    let both = Restore {
+        keys: &[new.clone(), old.clone()],
+        ..restore
+    };
+    for revision in [10, 11, 12].map(Revision) {
+        let target = Loaded::default();
+        both.plainly(Point::Revision(revision), None, &target).await.unwrap();
+        assert_eq!(target.rows(), etcd.at(revision));
+    }
 
     // The follower begins again, with the new key.
     follow_until(&later, 4).await;

@@ -1,13 +1,12 @@
 //! Backups of which a part is damaged or gone.
 
 use super::*;
-use crate::catalog::Retention;
 
 fn restore_of<'a>(storage: &'a Storage, note: &'a (dyn Fn(&restore::RestorePosition) + Send + Sync)) -> Restore<'a> {
     Restore {
         storage,
         keyspace: "orders",
-        key: None,
+        keys: &[],
         prefix: Bytes::new(),
         report: &quietly,
         note,
@@ -118,11 +117,9 @@ async fn an_unreadable_manifest_stops_only_the_restores_that_may_need_it() {
     assert!(matches!(refused, Err(BackupError::Damaged { .. })), "{refused:?}");
     let stored = backups.stored().await.unwrap();
     assert_eq!(stored.unreadable().len(), 2);
-    let retention = Retention {
-        fulls: 2,
-        seconds: None,
-    };
-    assert_eq!(backups.expire(stored, retention).await, Ok(Vec::new()));
+    let writer = &keeping(BackupWriter::UNNAMED, 2);
+    let backups = Backups { writer, ..backups };
+    assert_eq!(backups.expire(stored).await, Ok(Vec::new()));
 }
 
 #[tokio::test]

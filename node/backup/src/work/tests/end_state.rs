@@ -75,7 +75,7 @@ async fn a_restore_of_any_revision_loads_each_surviving_key_once_wherever_it_is_
         let restore = Restore {
             storage: &storage,
             keyspace: "orders",
-            key: None,
+            keys: &[],
             prefix: Bytes::new(),
             report: &quietly,
             note: &note,

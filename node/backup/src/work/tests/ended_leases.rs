@@ -26,7 +26,7 @@ async fn a_lease_that_ended_after_the_restored_revision_has_its_whole_time_also_
         let restore = Restore {
             storage: &storage,
             keyspace: "orders",
-            key: None,
+            keys: &[],
             prefix: Bytes::new(),
             report: &quietly,
             note: &note,

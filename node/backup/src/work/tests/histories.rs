@@ -1,11 +1,11 @@
 //! A seeded model of one location: clusters back up, are copied, lost and restored, and drop and declare tenants.
 
 use super::*;
-use crate::catalog::Retention;
 use crate::cluster_index::{ClusterIndex, IndexedKeyspace};
+use crate::heartbeats::{HeartbeatWriter, SavedKeyspace};
 use crate::history::{self, ClusterHistory};
+use crate::manifest::Mark;
 use crate::work::restore::RestoreOptions;
-use crate::writers::BackupWriter;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
@@ -117,6 +117,7 @@ impl Model {
         for ((name, tenant), id) in cluster.tenants.iter().zip(0..) {
             let backups = Backups {
                 keyspace: name,
+                writer: &keeping("daily", 1),
                 now: &move || now,
                 ..backups(tenant, &storage)
             };
@@ -135,16 +136,7 @@ impl Model {
                 continue;
             }
             if prunes {
-                backups
-                    .expire(
-                        stored,
-                        Retention {
-                            fulls: 1,
-                            seconds: None,
-                        },
-                    )
-                    .await
-                    .unwrap();
+                backups.expire(stored).await.unwrap();
             }
             cluster.saved.insert(name, tenant.at(Revision(i64::MAX)));
             saved.insert(id);
@@ -166,8 +158,13 @@ impl Model {
             .write(&storage, now)
             .await
             .unwrap();
-        let writer = BackupWriter::of_all(cluster.id.clone(), TENANTS.map(str::to_owned));
-        let conflict = writer.announce(&storage, now).await.unwrap();
+        let default = SavedKeyspace {
+            name: "default".to_owned(),
+            saved: Mark { time: now, revision: 1 },
+        };
+        let mut heartbeats = HeartbeatWriter::new(&storage, &UNNAMED, None);
+        let conflict = heartbeats.write(&cluster.id, [(0, default)].into(), now, None).await;
+        let conflict = conflict.unwrap();
         let (id, first) = (cluster.id.clone(), *cluster.first_backup.get_or_insert(now));
         cluster.last_backup = Some(now);
         let is_shared = self
@@ -187,10 +184,7 @@ impl Model {
         let Some(latest) = writers.last() else { return };
         let named = named.map(|number| writers[number % writers.len()]);
         let found = ClusterHistory::find(&self.storage, named.map(|named| &*named.id), None, u64::MAX).await;
-        let went_on = writers
-            .iter()
-            .any(|other| other.id != latest.id && other.last_backup > Some(latest.began));
-        if went_on && named.is_none() {
+        if writers.len() > 1 && named.is_none() {
             let refusal = found.unwrap_err().to_string();
             assert!(writers.iter().all(|writer| refusal.contains(&writer.id)), "{refusal}");
             return;
@@ -202,7 +196,7 @@ impl Model {
             let restore = Restore {
                 storage: &self.storage,
                 keyspace: name,
-                key: None,
+                keys: &[],
                 prefix: Bytes::new(),
                 report: &quietly,
                 note: &|_| {},
@@ -326,47 +320,19 @@ async fn with_each_clock_two_restores_within_a_minute_are_backed_up_and_told_apa
     }
 }
 
-/// Only the copy's revisions say that it began before its source's last backup.
+/// The source is lost before its next backup, so nothing shows that it has outlived the copy's start.
 #[tokio::test]
-async fn with_each_clock_a_history_begins_at_its_restore() {
-    for jumped in [0, MICROSECOND_REVISION] {
-        let mut model = Model::new(jumped);
-        let backup = |cluster| Step::Backup { cluster, prunes: false };
-        for step in [backup(0), Step::Restore { named: None }, backup(0), backup(1)] {
-            model.take(step).await;
-        }
-        let refusal = ClusterHistory::find(&model.storage, None, None, u64::MAX).await;
-        assert!(refusal.unwrap_err().to_string().contains("at the same time"));
-    }
-}
-
-/// Earlier releases write no records of writers, and the source has gone on in one tenant only.
-#[tokio::test]
-async fn a_rehearsal_in_a_released_folder_is_not_restored_unasked() {
+async fn a_rehearsal_is_not_restored_unasked_although_it_has_written_last() {
     let mut model = Model::new(0);
     let backup = |cluster| Step::Backup { cluster, prunes: false };
-    let write = |cluster, tenant| Step::Write { cluster, tenant };
-    for step in [
-        backup(0),
-        Step::Restore { named: None },
-        write(1, 1),
-        backup(1),
-        write(0, 2),
-    ] {
+    for step in [backup(0), Step::Restore { named: None }, backup(1)] {
         model.take(step).await;
     }
-    let (storage, now) = (&model.storage, model.now);
-    let tenant = backups(&model.clusters[0].tenants["t2"], storage);
-    save_changes(&Backups {
-        keyspace: "t2",
-        now: &move || now,
-        ..tenant
-    })
-    .await
-    .unwrap();
-    storage.delete("_cluster/writers").await.unwrap();
+    let storage = &model.storage;
     let refusal = ClusterHistory::find(storage, None, None, u64::MAX).await.unwrap_err();
-    assert!(refusal.to_string().contains("at the same time"), "{refusal}");
+    assert!(refusal.to_string().contains("--history"), "{refusal}");
+    let refusal = reader(storage, "t1").find(Point::Latest, Default::default()).await;
+    assert!(refusal.unwrap_err().to_string().contains("--history"));
     let before_the_copy = ClusterHistory::find(storage, None, None, model.clusters[1].began).await;
     assert_eq!(before_the_copy.unwrap().unwrap().cluster, model.clusters[0].id);
 }

@@ -1,7 +1,6 @@
 //! Small segments that become one.
 
 use super::*;
-use crate::catalog::Retention;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Restores each revision that was saved.
@@ -10,7 +9,7 @@ async fn check(etcd: &Etcd, storage: &Storage, key: &Key) {
         let restore = Restore {
             storage,
             keyspace: "orders",
-            key: Some(key),
+            keys: std::slice::from_ref(key),
             prefix: Bytes::new(),
             report: &quietly,
             note: &|_| {},
@@ -27,6 +26,7 @@ async fn merged_segments_restore_each_revision_after_a_crash_and_without_their_p
     let (now, key) = (|| time.load(Ordering::Relaxed), Key::new([7; KEY_BYTES]));
     let backups = Backups {
         now: &now,
+        writer: &keeping("daily", 1),
         key: Some(&key),
         ..backups(&etcd, &storage)
     };
@@ -39,12 +39,8 @@ async fn merged_segments_restore_each_revision_after_a_crash_and_without_their_p
         save_changes(&backups).await.unwrap();
     }
     let expire = || async {
-        let retention = Retention {
-            fulls: 1,
-            seconds: None,
-        };
         let stored = backups.stored().await.unwrap();
-        let deleted = backups.expire(stored, retention).await;
+        let deleted = backups.expire(stored).await;
         assert_eq!(deleted, Ok(Vec::new()), "nothing is too old");
         storage.manifests("orders").await.unwrap().len()
     };
@@ -52,8 +48,9 @@ async fn merged_segments_restore_each_revision_after_a_crash_and_without_their_p
     check(&etcd, &storage, &key).await;
 
     // As after a crash before the manifest was written.
-    let merged = "orders/changes/00000000000000000004-00000000000000000014";
-    let manifest = Path::from(format!("{merged}/{MANIFEST}"));
+    let mut all = storage.manifests("orders").await.unwrap().into_iter();
+    let merged = all.find(|backup| backup.content == Content::Changes { after: 4, through: 14 });
+    let manifest = Path::from(format!("{}/{MANIFEST}", merged.unwrap().folder()));
     storage.store.delete(&manifest).await.unwrap();
     check(&etcd, &storage, &key).await;
     assert_eq!(expire().await, 12);

@@ -17,7 +17,7 @@ fn restore_of<'a>(storage: &'a Storage, note: &'a (dyn Fn(&restore::RestorePosit
     Restore {
         storage,
         keyspace: "orders",
-        key: None,
+        keys: &[],
         prefix: Bytes::new(),
         report: &quietly,
         note,
@@ -48,8 +48,8 @@ async fn users_are_saved_with_all_keys_and_when_nothing_but_them_has_changed() {
     }
     let manifests = storage.manifests("orders").await.unwrap();
     let contents: Vec<Content> = manifests.iter().map(|manifest| manifest.content).collect();
-    let expected = [Content::Full { revision: 4 }, Content::Changes { after: 4, through: 4 }];
-    assert_eq!(contents, expected, "one of them for all changes of users in a second");
+    let change = Content::Changes { after: 4, through: 4 };
+    assert_eq!(contents, [Content::Full { revision: 4 }, change, change]);
 }
 
 #[tokio::test]
@@ -96,7 +96,6 @@ async fn users_that_change_while_segments_are_behind_the_last_keys_are_restored(
     let rhythm = Rhythm {
         segment: Duration::from_millis(10),
         full_seconds: 86_400,
-        retention: None,
     };
     let change = async {
         for saved in [2, 3] {
@@ -219,4 +218,20 @@ async fn damaged_users_are_refused_before_the_first_key_is_loaded() {
     let refused = restored(&storage, &target).await.unwrap_err().to_string();
     assert!(refused.starts_with(&format!("{path} is damaged")), "{refused}");
     assert!(target.rows().is_empty() && target.finished.lock().is_none());
+}
+
+#[tokio::test]
+async fn a_backup_without_its_users_does_not_pass_for_open_by_those_of_another_writer() {
+    let (etcd, storage) = (Etcd::new(3), in_memory(""));
+    save_all(&backups(&etcd, &storage)).await.unwrap();
+    etcd.change(|history| history.hides_users = true);
+    let other = Backups {
+        writer: &keeping("other", 1),
+        ..backups(&etcd, &storage)
+    };
+    save_all(&other).await.unwrap();
+    etcd.change(|history| history.put("secret", 0));
+    save_changes(&other).await.unwrap();
+    let found = reader(&storage, "orders").find(Point::Latest, Default::default()).await;
+    assert_eq!(found.unwrap().1, crate::LoginNeed::WithoutUsers);
 }

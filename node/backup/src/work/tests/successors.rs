@@ -28,7 +28,7 @@ async fn restore_into(etcd: &Etcd, storage: &Storage, point: Point) {
     let restore = Restore {
         storage,
         keyspace: "orders",
-        key: None,
+        keys: &[],
         prefix: Bytes::new(),
         report: &quietly,
         note: &|_| {},
@@ -44,7 +44,6 @@ async fn assert_refused(etcd: &Etcd, storage: &Storage, next: &str) {
     let rhythm = Rhythm {
         segment: Duration::from_millis(10),
         full_seconds: u64::MAX,
-        retention: None,
     };
     for refused in [
         save_all(&backups).await.unwrap_err(),
@@ -64,7 +63,6 @@ async fn assert_follower_ends(etcd: &Etcd, other: &Etcd) {
     let rhythm = Rhythm {
         segment: Duration::from_millis(10),
         full_seconds: u64::MAX,
-        retention: None,
     };
     let replace = async {
         while storage.manifests("orders").await.unwrap().is_empty() {

@@ -19,6 +19,7 @@ async fn save(etcd: &Etcd, storage: &Storage, uid: &str) -> Result<String, Backu
     let folder = claim(storage, "orders", uid, &etcd.head().await?).await?;
     save_all(&Backups {
         keyspace: &folder,
+        tenant: Some(&tenant_of(uid)),
         ..backups(etcd, storage)
     })
     .await?;
@@ -72,7 +73,7 @@ async fn records_of_format_1_open_and_an_idle_keyspace_is_restored_up_to_its_che
     let restore = Restore {
         storage: &storage,
         keyspace: "orders",
-        key: None,
+        keys: &[],
         prefix: Bytes::new(),
         report: &quietly,
         note: &|_| {},

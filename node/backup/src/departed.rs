@@ -1,0 +1,162 @@
+//! The end of a departed tenant's backups. A tenant has departed when an index records its purge. One that is merely silent keeps them.
+
+use crate::BackupError;
+use crate::catalog::{UNMARKED_SECONDS, made, writers};
+use crate::cluster_index::ClusterIndex;
+use crate::history::DEFAULT_KEYSPACE;
+use crate::manifest::{Manifest, Writer};
+use crate::owners::{Folder, Owner};
+use crate::storage::Storage;
+use althing_admin::tenants::TenantList;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// A tenant that its cluster has purged.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Purge {
+    name: String,
+    /// When an index first had it, in seconds since 1970.
+    time: u64,
+}
+
+/// Whether a writer keeps no time up to the purge any more. `fulls` are the cluster's full backups of `default`, which never departs.
+fn has_passed(writer: &Writer, fulls: &[Manifest], purge: &Purge, now: u64) -> bool {
+    let own = fulls.iter().filter(|full| writer.has_written(full));
+    writer.retention.is_some_and(|retention| {
+        let is_old = purge.time.saturating_add(retention.seconds.unwrap_or(0)) <= now;
+        is_old && own.map(made).min().is_some_and(|oldest| oldest > purge.time)
+    })
+}
+
+/// The purges for the cluster's next index: those that are `recorded`, and the new ones in its list. It deletes the writer's backups of
+/// tenants whose purges have left its retention. `warn` is told of those that cannot be deleted.
+///
+/// # Errors
+/// If the storage cannot be listed.
+pub async fn sweep(
+    storage: &Storage,
+    writer: &Writer,
+    (recorded, list): (BTreeMap<String, Purge>, &TenantList),
+    now: u64,
+    warn: &(dyn Fn(&BackupError) + Sync),
+) -> Result<BTreeMap<String, Purge>, BackupError> {
+    let mut purges = recorded;
+    for tenant in &list.purged {
+        let name = tenant.name.clone();
+        purges.entry(tenant.uid.clone()).or_insert(Purge { name, time: now });
+    }
+    // A restore brings a tenant back with its UID, and it may move away afterwards.
+    let living = list.tenants.iter().map(|tenant| &tenant.uid);
+    for uid in living.chain(list.departures.iter().map(|departure| &departure.uid)) {
+        purges.remove(uid);
+    }
+    if purges.is_empty() {
+        return Ok(purges);
+    }
+    let mut fulls = storage.list_kinds(DEFAULT_KEYSPACE, &["full"]).await?.0.manifests;
+    fulls.retain(|full| full.cluster == list.cluster);
+    let mut ended = Vec::new();
+    for (uid, purge) in purges
+        .iter()
+        .filter(|(_, purge)| has_passed(writer, &fulls, purge, now))
+    {
+        let takes_unmarked = purge.time.saturating_add(UNMARKED_SECONDS) <= now
+            && writers(&fulls).all(|other| has_passed(other, &fulls, purge, now));
+        let has_expired = |backup: &Manifest| writer.has_written(backup) || takes_unmarked && backup.writer().is_none();
+        match expire(storage, &purge.name, uid, &list.cluster, has_expired).await {
+            // The next index would record it anew while the members list it.
+            Ok(0) if list.purged.iter().all(|tenant| tenant.uid != *uid) => ended.push(uid.clone()),
+            Ok(_) => {}
+            Err(error) => warn(&error),
+        }
+    }
+    purges.retain(|uid, _| !ended.contains(uid));
+    Ok(purges)
+}
+
+/// Deletes some of a cluster's backups of a tenant. Returns how many of them are left.
+async fn expire(
+    storage: &Storage,
+    name: &str,
+    uid: &str,
+    cluster: &str,
+    has_expired: impl Fn(&Manifest) -> bool,
+) -> Result<usize, BackupError> {
+    let found = Folder::find(storage, name, Owner::new(uid)).await?;
+    let Some(folder) = found.filter(|folder| folder.clusters().contains(cluster)) else {
+        return Ok(0);
+    };
+    let mut backups = storage.list_readable(folder.name()).await?.0.manifests;
+    backups.retain(|backup| backup.cluster == cluster);
+    let (expired, left): (Vec<_>, Vec<_>) = backups.into_iter().partition(has_expired);
+    delete_all(storage, expired).await?;
+    Ok(left.len())
+}
+
+/// Full backups go last: they say whose folder it is, so a later call finds what an interruption has left.
+async fn delete_all(storage: &Storage, mut backups: Vec<Manifest>) -> Result<(), BackupError> {
+    backups.sort_by_key(|backup| (!backup.is_full(), backup.content.through()));
+    for backup in backups.iter().rev() {
+        storage.delete(&backup.folder()).await?;
+    }
+    Ok(())
+}
+
+/// Deletes all backups of a tenant: of each cluster and writer, and under each name. Returns their number.
+///
+/// # Errors
+/// `NoBackup` if it has none, or the newest index has it. Also if the storage refuses, or one that may be the tenant's is left.
+pub async fn delete(storage: &Storage, uid: &str) -> Result<usize, BackupError> {
+    let refuse = |what: String| Err(BackupError::NoBackup { what });
+    if let Some((_, index)) = ClusterIndex::read(storage, u64::MAX).await?
+        && let Some(name) = index
+            .keyspaces
+            .keys()
+            .find(|name| index.uid(name).as_deref() == Some(uid))
+    {
+        return refuse(format!(
+            "tenant {uid} is the keyspace {name} in the newest backup of all keyspaces; nothing was deleted. Delete the tenant \
+             first, and back up all keyspaces again"
+        ));
+    }
+    let (mut deleted, mut doubt) = (None, None);
+    for name in storage.keyspaces().await? {
+        let folder = Folder::read(storage, &name).await?;
+        let is_of = |cluster: &str| folder.uid(cluster).as_deref() == Some(uid);
+        // An expiry rule may have left segments without their full backup.
+        if folder.has_backups() && !folder.clusters().iter().any(|cluster| is_of(cluster)) {
+            continue;
+        }
+        let (listing, mut unreadable) = storage.list_readable(&name).await?;
+        let (own, others): (Vec<_>, Vec<_>) = listing.manifests.into_iter().partition(|backup| {
+            let named = backup.tenant().map(|tenant| tenant.uid == uid);
+            named.unwrap_or_else(|| is_of(&backup.cluster))
+        });
+        if own.is_empty() && !folder.clusters().iter().any(|cluster| is_of(cluster)) {
+            continue;
+        }
+        *deleted.get_or_insert(0) += own.len();
+        if others.is_empty() {
+            for unfinished in &listing.unfinished {
+                storage.delete(unfinished).await?;
+            }
+        }
+        delete_all(storage, own).await?;
+        if let Some(backup) = unreadable.pop() {
+            doubt = Some(backup.error);
+            continue;
+        }
+        for cluster in folder.clusters().iter().filter(|cluster| is_of(cluster)) {
+            for record in [crate::moves::record_path, crate::owners::record_path] {
+                storage.remove(&record(&name, cluster)).await?;
+            }
+        }
+    }
+    match (deleted, doubt) {
+        (_, Some(error)) => Err(error),
+        (Some(deleted), None) => Ok(deleted),
+        (None, None) => refuse(format!(
+            "there is no backup of tenant {uid} here; `backup --list` shows the UIDs"
+        )),
+    }
+}

@@ -1,0 +1,305 @@
+//! Until when the newest backups were current. An idle keyspace gets few new backups, and without a heartbeat nothing would tell that from
+//! backups that have stopped, or show that its cluster is alive.
+//!
+//! A heartbeat lists the saved revisions of all keyspaces of a cluster, or of one that is saved alone. Each is a new object.
+
+mod earlier;
+mod pace;
+#[cfg(test)]
+mod tests;
+
+pub use pace::HeartbeatPace;
+
+use crate::BackupError;
+use crate::catalog::{Point, date, plan_restore, saved_by};
+use crate::format::sha256;
+use crate::manifest::{BACKUP_FORMAT, Manifest, Mark, Writer};
+use crate::storage::Storage;
+use crate::work::backup::new_id;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// No keyspace has an underscore in its name.
+const DIRECTORY: &str = "_heartbeats";
+/// The scope of a heartbeat for all keyspaces.
+const ALL: &str = "_all";
+/// Seconds after a cluster's last backup until it may count as stopped.
+pub(crate) const QUIET_SECONDS_MIN: u64 = 180;
+/// Seconds for which a cluster counts as alive after a single backup: until the next one of a daily schedule.
+const SINGLE_ALIVE_SECONDS: u64 = 25 * 60 * 60;
+/// Heartbeats in a row that are tried for one answer: they may be damaged, just deleted, or of another writer.
+const TRIES_MAX: usize = 4;
+/// Hex digits that stand for a writer in the names of its heartbeats.
+const WRITER_DIGITS: usize = 16;
+
+/// Times are seconds since 1970.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Heartbeat {
+    format: u32,
+    cluster: String,
+    writer: String,
+    time: u64,
+    /// Since when the cluster has been saving these keyspaces.
+    first: u64,
+    /// Until when the cluster counts as alive.
+    alive_until: u64,
+    /// By when a continuous backup has written the next one, at the latest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    next: Option<u64>,
+    /// By the ids of keyspaces.
+    keyspaces: BTreeMap<u32, SavedKeyspace>,
+}
+
+/// How far a keyspace is saved.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SavedKeyspace {
+    /// The name of its backups.
+    pub name: String,
+    /// Its newest saved revision, and until when that was the newest one.
+    pub saved: Mark,
+}
+
+/// The heartbeats of one cluster for one scope.
+struct Series {
+    folder: String,
+    /// With their times, oldest first.
+    paths: Vec<(u64, String)>,
+}
+
+fn scope(name: Option<&str>) -> String {
+    name.map_or(ALL, crate::owners::name_of).replace('/', "_")
+}
+
+impl Series {
+    async fn list(storage: &Storage, cluster: &str, scope: &str) -> Result<Self, BackupError> {
+        let folder = format!("{DIRECTORY}/{cluster}-{scope}");
+        let dated = |name: String| Some((name.split_once('-')?.0.parse().ok()?, format!("{folder}/{name}")));
+        let mut paths = Vec::from_iter(storage.names(&folder).await?.into_iter().filter_map(dated));
+        // By the ids, within a second.
+        paths.sort_by_cached_key(|(time, path)| (*time, path.rsplit('-').nth(1).map(str::to_owned)));
+        Ok(Self { folder, paths })
+    }
+
+    /// Those that are wanted by their cluster and scope.
+    async fn list_all(storage: &Storage, is_wanted: impl Fn(&str, &str) -> bool) -> Result<Vec<Self>, BackupError> {
+        let mut all = Vec::new();
+        for folder in storage.siblings(&format!("{DIRECTORY}/")).await? {
+            let parts = folder.rsplit('/').next().and_then(|name| name.split_once('-'));
+            if let Some((cluster, scope)) = parts.filter(|(cluster, scope)| is_wanted(cluster, scope)) {
+                all.push(Self::list(storage, cluster, scope).await?);
+            }
+        }
+        Ok(all)
+    }
+
+    /// The last ones before a time, and those from then on.
+    fn around(&self, time: u64) -> [Vec<&str>; 2] {
+        let (before, since) = self.paths.split_at(self.paths.partition_point(|(at, _)| *at < time));
+        let before = before.iter().rev().take(TRIES_MAX).map(|(_, path)| path.as_str());
+        let since = since.iter().take(TRIES_MAX).map(|(_, path)| path.as_str());
+        [before.collect(), since.collect()]
+    }
+
+    async fn newest(&self, storage: &Storage) -> Result<Option<Heartbeat>, BackupError> {
+        let [last, _] = self.around(u64::MAX);
+        find(storage, &last, |_| true).await
+    }
+}
+
+/// The first of these that can be read, and fits.
+async fn find(
+    storage: &Storage,
+    paths: &[&str],
+    fits: impl Fn(&Heartbeat) -> bool,
+) -> Result<Option<Heartbeat>, BackupError> {
+    for path in paths {
+        if let Some(found) = storage.find_record(path, BACKUP_FORMAT).await?.filter(&fits) {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}
+
+/// Writes the heartbeats of one program.
+pub struct HeartbeatWriter<'a> {
+    storage: &'a Storage,
+    writer: &'a Writer,
+    scope: String,
+    /// The path, the time and the keyspace ids of the last one.
+    last: Option<(String, u64, BTreeSet<u32>)>,
+}
+
+impl<'a> HeartbeatWriter<'a> {
+    /// `name` is that of the backups, unless the program saves all keyspaces.
+    #[must_use]
+    pub fn new(storage: &'a Storage, writer: &'a Writer, name: Option<&str>) -> Self {
+        Self {
+            storage,
+            writer,
+            scope: scope(name),
+            last: None,
+        }
+    }
+
+    fn tag(&self) -> String {
+        sha256(self.writer.name.as_bytes())[..WRITER_DIGITS].to_owned()
+    }
+
+    /// Writes one. `next` is from the [`HeartbeatPace`] of a continuous backup. Returns the conflict, if another cluster that may be alive
+    /// has saved the same names since this one began.
+    ///
+    /// # Errors
+    /// If the storage cannot be read or written.
+    pub async fn write(
+        &mut self,
+        cluster: &str,
+        keyspaces: BTreeMap<u32, SavedKeyspace>,
+        now: u64,
+        next: Option<u64>,
+    ) -> Result<Option<String>, BackupError> {
+        let (storage, ids) = (self.storage, BTreeSet::from_iter(keyspaces.keys().copied()));
+        let series = Series::list(storage, cluster, &self.scope).await?;
+        // A tenant that returns has another keyspace id, and whoever has saved it in between was no rival.
+        let before = series.newest(storage).await?;
+        let before = before.filter(|before| before.keyspaces.keys().any(|id| ids.contains(id)));
+        let alive_until = next.unwrap_or(now + SINGLE_ALIVE_SECONDS);
+        let own = Heartbeat {
+            format: BACKUP_FORMAT,
+            cluster: cluster.to_owned(),
+            writer: self.writer.name.clone(),
+            time: now,
+            first: before.as_ref().map_or(now, |before| before.first),
+            alive_until: before.map_or(0, |before| before.alive_until).max(alive_until),
+            next,
+            keyspaces,
+        };
+        let path = format!("{}/{now:020}-{}-{}.json", series.folder, self.tag(), new_id()?);
+        let json = serde_json::to_vec(&own).expect("invariant: numbers are valid keys");
+        storage.write(&path, json.into()).await?;
+        if let Some((path, time, former)) = self.last.replace((path, now, ids.clone()))
+            && time / pace::INTERVAL_SECONDS_MAX == now / pace::INTERVAL_SECONDS_MAX
+            && former.is_subset(&ids)
+        {
+            // An immutable bucket keeps it, which does no harm.
+            drop(storage.remove(&path).await);
+        }
+        self.conflict(&own).await
+    }
+
+    async fn conflict(&self, own: &Heartbeat) -> Result<Option<String>, BackupError> {
+        // A thousand tenants may each have a schedule of their own.
+        let is_relevant = |cluster: &str, scope: &str| {
+            cluster != own.cluster && (scope == self.scope || [scope, &self.scope].contains(&ALL))
+        };
+        let names = BTreeSet::from_iter(own.keyspaces.values().map(|keyspace| &keyspace.name));
+        for series in Series::list_all(self.storage, is_relevant).await? {
+            if let Some(other) = series.newest(self.storage).await?
+                && other.time > own.first
+                && other.alive_until > own.time
+                && other.keyspaces.values().any(|keyspace| names.contains(&keyspace.name))
+            {
+                return Ok(Some(format!(
+                    "cluster {} writes to this location too, last at {}; this is cluster {}. Both keep their backups, and a restore \
+                     has to name one. Give one of them another location. Delete its history here only if it is a copy, and no tenant \
+                     has moved to it",
+                    other.cluster,
+                    date(other.time),
+                    own.cluster
+                )));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Deletes the writer's heartbeats from before its oldest backup, unless it keeps everything.
+    ///
+    /// # Errors
+    /// If the storage refuses.
+    pub async fn expire(&self, cluster: &str, oldest: u64) -> Result<(), BackupError> {
+        if self.writer.retention.is_some() {
+            let tag = format!("-{}-", self.tag());
+            for (time, path) in Series::list(self.storage, cluster, &self.scope).await?.paths {
+                if time < oldest && path.contains(&tag) {
+                    self.storage.remove(&path).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Moves a time back to the last backup before it, if that was still current then. `backups` are of one cluster.
+///
+/// # Errors
+/// If the storage refuses.
+pub async fn resolve(storage: &Storage, backups: &[Manifest], point: Point) -> Result<Point, BackupError> {
+    let Point::Time(time) = point else { return Ok(point) };
+    let earlier = saved_by(backups, time);
+    let (Err(_), Ok(plan)) = (plan_restore(backups, point), plan_restore(backups, earlier)) else {
+        return Ok(point);
+    };
+    let (cluster, id) = (&plan.full.cluster, plan.full.keyspace_id.unwrap_or_default());
+    let is_current = |mark: Mark| mark.time >= time && mark.revision <= plan.through.0;
+    let shows_it = |heartbeat: &Heartbeat| {
+        let keyspace = heartbeat.keyspaces.get(&id);
+        keyspace.is_some_and(|keyspace| is_current(keyspace.saved))
+    };
+    for scope in [scope(None), scope(Some(&plan.full.keyspace))] {
+        let series = Series::list(storage, cluster, &scope).await?;
+        let [_, since] = series.around(time);
+        let checkpoint = earlier::checkpoint(storage, cluster, &scope, id).await?;
+        if checkpoint.is_some_and(is_current) || find(storage, &since, shows_it).await?.is_some() {
+            return Ok(earlier);
+        }
+    }
+    Ok(point)
+}
+
+/// What the backups of a whole cluster did around a time.
+#[derive(Debug, Default)]
+pub struct Surroundings {
+    /// The last time before at which all that were being saved were current, and the first one after.
+    pub nearest: Vec<u64>,
+    /// The ids of the keyspaces that were saved next; `None`: there is no later heartbeat.
+    pub saved_next: Option<BTreeSet<u32>>,
+}
+
+impl Surroundings {
+    /// Reads the heartbeats around a time.
+    ///
+    /// # Errors
+    /// If the storage refuses.
+    pub async fn read(storage: &Storage, cluster: &str, time: u64) -> Result<Self, BackupError> {
+        let series = Series::list(storage, cluster, ALL).await?;
+        let [before, since] = series.around(time);
+        let before = find(storage, &before, |_| true).await?;
+        let next = find(storage, &since, |_| true).await?;
+        let current = |heartbeat: &Heartbeat| heartbeat.keyspaces.values().map(|keyspace| keyspace.saved.time).min();
+        Ok(Self {
+            nearest: before.iter().chain(&next).filter_map(current).collect(),
+            saved_next: next.map(|next| next.keyspaces.into_keys().collect()),
+        })
+    }
+}
+
+/// From when a cluster's backups count as stopped, unless it writes again.
+pub(crate) async fn quiet_from(storage: &Storage, cluster: &str) -> Result<u64, BackupError> {
+    let mut quiet = earlier::last_written(storage, cluster).await? + QUIET_SECONDS_MIN;
+    for series in Series::list_all(storage, |writer, _| writer == cluster).await? {
+        let [last, _] = series.around(u64::MAX);
+        let continuous = find(storage, &last, |heartbeat| heartbeat.next.is_some()).await?;
+        let written = series.paths.last().map_or(0, |(time, _)| time + QUIET_SECONDS_MIN);
+        quiet = quiet
+            .max(written)
+            .max(continuous.and_then(|last| last.next).unwrap_or(0));
+    }
+    Ok(quiet)
+}
+
+pub(crate) async fn delete_of(storage: &Storage, cluster: &str) -> Result<(), BackupError> {
+    for series in Series::list_all(storage, |writer, _| writer == cluster).await? {
+        storage.delete(&series.folder).await?;
+    }
+    earlier::delete_of(storage, cluster).await
+}

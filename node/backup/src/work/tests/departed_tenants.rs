@@ -1,0 +1,90 @@
+//! The backups of tenants that are purged, or merely silent.
+
+use super::*;
+use crate::cluster_index::{ClusterIndex, IndexedKeyspace};
+use crate::departed::{delete, sweep};
+use crate::history::ClusterHistory;
+use althing_admin::tenants::{PurgedTenant, TenantList};
+
+const CLUSTER: &str = "0000000000000000";
+const DAY: u64 = 86_400;
+const NAMES: [&str; 3] = ["default", "gone", "silent"];
+
+fn uid(id: u32) -> String {
+    format!("{CLUSTER}-{id}")
+}
+
+async fn save(storage: &Storage, keyspace: &str, id: u32, writer: &BackupWriter, now: u64) {
+    let etcd = Etcd::new(3);
+    etcd.change(|history| history.keyspace_id = Some(id));
+    let backups = Backups {
+        keyspace,
+        writer,
+        tenant: Some(&tenant_of(&uid(id))),
+        now: &move || now,
+        ..backups(&etcd, storage)
+    };
+    let mut stored = backups.stored().await.unwrap();
+    backups.full(&mut stored).await.unwrap();
+    backups.expire(stored).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_purged_tenants_backups_end_with_each_writers_retention_and_a_silent_one_keeps_them() {
+    let (storage, daily) = (in_memory(""), keeping("daily", 2));
+    for (name, id) in NAMES.into_iter().zip(1..) {
+        save(&storage, name, id, &daily, DAY).await;
+    }
+    save(&storage, "gone", 2, &UNNAMED, DAY).await;
+    let mut list = TenantList {
+        cluster: CLUSTER.to_owned(),
+        purged: vec![PurgedTenant {
+            name: "gone".to_owned(),
+            uid: uid(2),
+            ..PurgedTenant::default()
+        }],
+        ..TenantList::default()
+    };
+    let mut purges = BTreeMap::new();
+    for (day, left) in [(2, 2), (3, 2), (4, 1), (90, 1)] {
+        save(&storage, "default", 1, &daily, day * DAY).await;
+        let swept = sweep(&storage, &daily, (purges, &list), day * DAY, &|error| panic!("{error}")).await;
+        purges = swept.unwrap();
+        // The members forget it.
+        list.purged.clear();
+        assert_eq!(
+            (storage.manifests("gone").await.unwrap().len(), purges.len()),
+            (left, 1),
+            "{day}"
+        );
+    }
+    assert_eq!(storage.manifests("silent").await.unwrap().len(), 1);
+    assert_eq!(delete(&storage, &uid(2)).await, Ok(1));
+    let swept = sweep(&storage, &daily, (purges, &list), 91 * DAY, &|_| {}).await;
+    assert_eq!(swept, Ok(BTreeMap::new()));
+}
+
+#[tokio::test]
+async fn a_tenant_is_deleted_under_each_name_once_it_has_left_the_index_and_the_others_stay_restorable() {
+    let storage = in_memory("");
+    for (name, id) in NAMES.into_iter().zip(1..).chain([("before-rollback", 2)]) {
+        save(&storage, name, id, &UNNAMED, DAY).await;
+    }
+    let index = async |names: &[(&str, u32)], since| {
+        let indexed = |(name, id): &(&str, u32)| {
+            let layout = Default::default();
+            ((*name).to_owned(), IndexedKeyspace { id: *id, layout, since })
+        };
+        let index = ClusterIndex::next(None, CLUSTER, names.iter().map(indexed).collect(), |_| true);
+        index.write(&storage, since).await.unwrap();
+    };
+    index(&[("default", 1), ("gone", 2), ("silent", 3)], DAY).await;
+    let refusal = delete(&storage, &uid(2)).await.unwrap_err().to_string();
+    assert!(refusal.contains("nothing was deleted"), "{refusal}");
+    index(&[("default", 1), ("silent", 3)], 2 * DAY).await;
+    assert_eq!(delete(&storage, &uid(2)).await, Ok(2));
+    assert!(delete(&storage, &uid(2)).await.is_err());
+    assert_eq!(storage.keyspaces().await.unwrap(), ["default", "silent"]);
+    let earlier = ClusterHistory::find(&storage, None, None, DAY).await.unwrap().unwrap();
+    assert!(earlier.index.keyspaces.keys().eq(["default", "silent"]) && earlier.departed.contains("gone"));
+}

@@ -1,0 +1,89 @@
+//! Which times the backups can give.
+
+use super::*;
+use crate::heartbeats::{HeartbeatWriter, SavedKeyspace};
+use crate::manifest::Mark;
+use futures::StreamExt;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+async fn at(storage: &Storage, time: u64) -> Result<i64, BackupError> {
+    let (restore, target) = (reader(storage, "orders"), Loaded::default());
+    Ok(restore.plainly(Point::Time(time), None, &target).await?.through.0)
+}
+
+#[tokio::test]
+async fn a_time_among_changes_that_were_saved_later_is_refused_unless_a_heartbeat_shows_none_until_then() {
+    let (etcd, storage, time) = (Etcd::new(3), in_memory(""), AtomicU64::new(1_000));
+    let backups = Backups {
+        now: &|| time.load(Ordering::Relaxed),
+        ..backups(&etcd, &storage)
+    };
+    let cluster = save_all(&backups).await.unwrap().cluster;
+    let idle = SavedKeyspace {
+        name: "orders".to_owned(),
+        saved: Mark {
+            time: 1_020,
+            revision: 4,
+        },
+    };
+    let mut heartbeats = HeartbeatWriter::new(&storage, &UNNAMED, Some("orders"));
+    heartbeats
+        .write(&cluster, [(0, idle)].into(), 1_020, None)
+        .await
+        .unwrap();
+    etcd.change(|history| ["paid", "later"].into_iter().for_each(|key| history.put(key, 0)));
+    time.store(1_060, Ordering::Relaxed);
+    save_changes(&backups).await.unwrap();
+    assert_eq!((at(&storage, 1_015).await, at(&storage, 1_060).await), (Ok(4), Ok(6)));
+    let refusal = at(&storage, 1_040).await.unwrap_err().to_string();
+    assert!(
+        refusal.contains("(revision 4) and 1970-01-01T00:17:40Z (revision 6)"),
+        "{refusal}"
+    );
+}
+
+#[tokio::test]
+async fn a_follower_gives_the_times_that_it_has_seen_and_none_of_a_backlog() {
+    let (etcd, storage, time) = (Etcd::new(3), in_memory(""), AtomicU64::new(1_000));
+    let backups = Backups {
+        now: &|| time.load(Ordering::Relaxed),
+        ..backups(&etcd, &storage)
+    };
+    save_all(&backups).await.unwrap();
+    // Revisions 5 and 6 are made while no follower runs, and its watch brings only the first for a while.
+    etcd.change(|history| {
+        ["five", "six"].into_iter().for_each(|key| history.put(key, 0));
+        history.told = Some(5);
+    });
+    time.store(2_000, Ordering::Relaxed);
+    let rhythm = Rhythm {
+        segment: Duration::from_millis(1),
+        full_seconds: u64::MAX,
+    };
+    let (sender, mut marks) = futures::channel::mpsc::unbounded::<Mark>();
+    let steps = async {
+        while storage.manifests("orders").await.unwrap().len() < 2 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        let mut reach = async |now, revision| {
+            time.store(now, Ordering::Relaxed);
+            while marks.next().await != Some(Mark { time: now, revision }) {}
+        };
+        etcd.change(|history| history.told = None);
+        reach(2_002, 6).await;
+        reach(3_000, 6).await;
+        etcd.change(|history| history.put("seven", 0));
+        reach(3_002, 7).await;
+    };
+    let (turns, warn, tell) = (
+        Default::default(),
+        |_: &str| {},
+        |mark| sender.unbounded_send(mark).unwrap(),
+    );
+    tokio::select! {
+        ended = backups.follow(&turns, rhythm, &warn, &tell) => panic!("{ended:?}"),
+        () = steps => {}
+    }
+    assert!(at(&storage, 1_500).await.is_err() && at(&storage, 2_000).await.is_err());
+    assert_eq!((at(&storage, 2_500).await, at(&storage, 3_001).await), (Ok(6), Ok(6)));
+}
