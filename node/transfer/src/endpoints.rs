@@ -192,10 +192,16 @@ impl Endpoints {
         !self.clients.is_empty()
     }
 
-    /// Connects to a member, and logs in.
+    /// Connects to a member, and logs in. The source goes on with another one when that fails.
     pub async fn source(&self) -> Result<EtcdSource, TransferError> {
         let (address, channel) = healthiest(&self.clients, |address| self.connect(address)).await?;
-        let mut source = EtcdSource::new(channel, address.to_owned());
+        let others = self.clients.iter().filter(|other| *other != address);
+        let others = others.filter_map(|other| Some((other.clone(), self.connect_lazily(other)?)));
+        let mut source = EtcdSource::new(channel, address.to_owned()).with_other_members(others.collect());
+        if !self.has_admins() {
+            // It may be an etcd, whose health says nothing of its quorum.
+            source.choose_member().await;
+        }
         let members = self.admin_ports()?;
         let _ = tokio::time::timeout(OPTIONAL_TIMEOUT, source.exempt(&members)).await;
         if self.is_named {
@@ -229,6 +235,13 @@ impl Endpoints {
             .connect_with_connector(connector)
             .await
             .map_err(|error| cause(&error))
+    }
+
+    /// `None` if the address is none.
+    fn connect_lazily(&self, address: &str) -> Option<Channel> {
+        let server = endpoint(address).ok()?.uri().clone();
+        let (endpoint, connector) = self.certificates.current().grpc(server.clone()).ok()?;
+        Some(configure(endpoint, &server, self.host.as_deref()).connect_with_connector_lazy(connector))
     }
 
     fn admin_ports(&self) -> Result<Admins, TransferError> {

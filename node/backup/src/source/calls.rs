@@ -1,39 +1,34 @@
-//! Calls of etcd's API that go on when a member restarts or a leader changes.
+//! Calls of etcd's API that go on when a member is lost, a leader changes, or the roles change.
 
 use super::ENDED_TTL;
 use super::prefix::KeyPrefix;
+use super::retry::{NEWS_TIME, RETRY_TIME, RetryState};
+use super::servers::{Server, Servers};
 use crate::target::members::Members;
 use crate::{BackupError, LeaseId, LeaseRow, Revision};
 use althing_proto::etcdserverpb::auth_client::AuthClient;
+use althing_proto::etcdserverpb::kv_client::KvClient;
 use althing_proto::etcdserverpb::lease_client::LeaseClient;
-use althing_proto::etcdserverpb::{AuthenticateRequest, LeaseTimeToLiveRequest};
+use althing_proto::etcdserverpb::{AuthenticateRequest, LeaseTimeToLiveRequest, RangeRequest};
 use althing_proto::metadata::{KEYSPACE, PLATFORM_TOKEN};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{sleep, timeout};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-/// How often a call is tried that finds no server, or none that is ready: with the pauses between them for about a minute,
-/// which is longer than a restart.
-pub(super) const TRIES_MAX: u32 = 60;
-/// Pause between two tries: shorter than an election takes.
-pub(super) const PAUSE: Duration = Duration::from_secs(1);
-/// The same bound as a time, from the first failure: each try at a keyspace without a leader takes several seconds.
-const RETRY_TIME: Duration = PAUSE.saturating_mul(TRIES_MAX);
+/// For the read that chooses a member. One without a quorum takes several seconds to say so.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Tries of a call to a member that has not heard of the keyspace: it does within a second, unless there is none.
-const NEWS_TRIES: u32 = 5;
-
-/// The connection to a server.
+/// The connection to a source.
 #[derive(Clone, Debug)]
 pub(super) struct Calls {
-    pub(super) channel: Channel,
-    /// The server's address, for errors.
-    pub(super) address: String,
+    pub(super) servers: Arc<Servers>,
     /// The user that calls, if the server has users.
     pub(super) login: Option<Arc<Login>>,
     /// The keyspace that is meant, if the address may mean several.
@@ -94,17 +89,28 @@ pub(super) fn passes(status: &Status) -> bool {
     .contains(&status.code())
 }
 
+fn lacks_login(status: &Status) -> bool {
+    status.code() == Code::Unauthenticated || status.message().contains("user name is empty")
+}
+
+/// Whether a user or role has changed during the call. etcd then fails it, whatever the login is.
+fn is_overtaken_by_roles(status: &Status) -> bool {
+    status.message().contains("auth store is old")
+}
+
 /// Repeats a call only while a limit refuses it.
 pub(super) async fn despite_limits<T, F: Future<Output = Result<T, Status>>>(
     call: impl Fn() -> F,
 ) -> Result<T, Status> {
-    for _ in 1..TRIES_MAX {
+    let mut retry = RetryState::default();
+    loop {
         match call().await {
-            Err(status) if status.code() == Code::ResourceExhausted => tokio::time::sleep(PAUSE).await,
+            Err(status) if status.code() == Code::ResourceExhausted => {
+                sleep(retry.pause_within(RETRY_TIME).ok_or(status)?).await;
+            }
             answer => return answer,
         }
     }
-    call().await
 }
 
 /// The error of a read at a revision.
@@ -117,6 +123,26 @@ pub(super) fn refusal(calls: &Calls, status: &Status, at: Revision) -> BackupErr
 }
 
 impl Calls {
+    pub(super) fn new(channel: Channel, address: String) -> Self {
+        Self {
+            servers: Arc::new(Servers::new(Server { address, channel }, [])),
+            login: None,
+            keyspace: None,
+            platform_token: None,
+            prefix: KeyPrefix::default(),
+        }
+    }
+
+    /// That of the current server.
+    pub(super) fn channel(&self) -> Channel {
+        self.servers.current().channel.clone()
+    }
+
+    /// That of the current server.
+    pub(super) fn address(&self) -> &str {
+        &self.servers.current().address
+    }
+
     fn anonymous<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         if let Some(token) = &self.platform_token {
@@ -154,7 +180,7 @@ impl Calls {
 
     async fn authenticate(&self, name: String, password: String) -> Result<Option<String>, Status> {
         let request = self.anonymous(AuthenticateRequest { name, password });
-        match AuthClient::new(self.channel.clone()).authenticate(request).await {
+        match AuthClient::new(self.channel()).authenticate(request).await {
             // It has no users, such as a keyspace that was loaded a moment ago, and asks for none.
             Err(status) if status.message().contains("authentication is not enabled") => Ok(None),
             answer => Ok(Some(answer?.into_inner().token)),
@@ -165,10 +191,7 @@ impl Calls {
     /// change. A watch that is open is no call, and may be the only thing that happens for hours. A login from before
     /// `auth enable` has got no token.
     fn is_logged_out(&self, status: &Status) -> bool {
-        let says = |words: &str| status.message().contains(words);
-        let forgotten =
-            status.code() == Code::Unauthenticated || says("auth store is old") || says("user name is empty");
-        self.login.is_some() && forgotten
+        self.login.is_some() && (lacks_login(status) || is_overtaken_by_roles(status))
     }
 
     /// Whether the member knows no keyspace of the name that is meant.
@@ -176,36 +199,101 @@ impl Calls {
         self.keyspace.is_some() && status.code() == Code::FailedPrecondition
     }
 
+    /// For how long a call is repeated after this failure.
+    pub(super) fn retry_time(&self, status: &Status) -> Duration {
+        if passes(status) || is_overtaken_by_roles(status) || self.is_logged_out(status) {
+            RETRY_TIME
+        } else if self.is_unheard_of(status) {
+            NEWS_TIME
+        } else {
+            Duration::ZERO
+        }
+    }
+
     /// Calls until there is an answer, or a refusal that stays.
     pub(super) async fn patiently<T, F>(&self, call: impl Fn() -> F) -> Result<T, Status>
     where
         F: Future<Output = Result<T, Status>>,
     {
-        let (mut tries, mut first_failure) = (1, None);
+        let mut retry = RetryState::default();
         loop {
+            let server = self.servers.number();
             match call().await {
-                Err(status) if first_failure.get_or_insert_with(Instant::now).elapsed() > RETRY_TIME => {
-                    return Err(status);
-                }
-                Err(status) if self.is_logged_out(&status) && tries < TRIES_MAX => {
-                    if let Err(refused) = self.log_in().await
-                        && !passes(&refused)
-                    {
-                        return Err(refused);
-                    }
-                }
-                Err(status) if passes(&status) && tries < TRIES_MAX => {}
-                Err(status) if self.is_unheard_of(&status) && tries < NEWS_TRIES => {}
-                answer => return answer,
+                Ok(answer) => return Ok(answer),
+                Err(status) => Box::pin(self.recover(status, server, &mut retry)).await?,
             }
-            tries += 1;
-            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Gets ready for the next try after a failure at the server of this number. Fails if there is to be none.
+    pub(super) async fn recover(&self, status: Status, server: usize, retry: &mut RetryState) -> Result<(), Status> {
+        let Some(pause) = retry.pause_within(self.retry_time(&status)) else {
+            return Err(status);
+        };
+        if self.is_logged_out(&status) {
+            match self.log_in().await {
+                Err(refused) if !passes(&refused) => return Err(refused),
+                Ok(()) | Err(_) => {}
+            }
+        } else if passes(&status) && status.code() != Code::ResourceExhausted {
+            self.leave(server).await;
+        }
+        sleep(pause).await;
+        Ok(())
+    }
+
+    /// Goes on with the first other server that [serves](Self::serves), if there is one.
+    async fn leave(&self, failed: usize) {
+        if self.servers.number() != failed {
+            return;
+        }
+        let mut probes = FuturesUnordered::new();
+        for (number, server) in self.servers.others(failed) {
+            probes.push(async move { self.serves(server).await.then_some(number) });
+        }
+        while let Some(probed) = probes.next().await {
+            if let Some(next) = probed {
+                return self.servers.replace(failed, next);
+            }
+        }
+    }
+
+    /// Leaves the current server unless it [serves](Self::serves).
+    pub(super) async fn choose(&self) {
+        let number = self.servers.number();
+        if self.servers.others(number).next().is_some() && !self.serves(self.servers.current()).await {
+            self.leave(number).await;
+        }
+    }
+
+    /// Whether a server of the same cluster does a linearizable read. The health check of an etcd passes without a quorum too.
+    async fn serves(&self, server: &Server) -> bool {
+        let mut client = KvClient::new(server.channel.clone());
+        match timeout(PROBE_TIMEOUT, client.range(self.request(self.revision_read()))).await {
+            Ok(Ok(answer)) => {
+                let cluster = answer.into_inner().header.map(|header| header.cluster_id);
+                self.servers.cluster.get().is_none_or(|first| Some(*first) == cluster)
+            }
+            // etcd looks at the login after it has asked its quorum.
+            Ok(Err(status)) => {
+                status.code() == Code::PermissionDenied || lacks_login(&status) || is_overtaken_by_roles(&status)
+            }
+            Err(_) => false,
+        }
+    }
+
+    /// A read of one key, for its header. An etcd counts all keys of a range despite a limit, and holds up its writes meanwhile.
+    pub(super) fn revision_read(&self) -> RangeRequest {
+        RangeRequest {
+            key: self.prefix.start(),
+            keys_only: true,
+            ..RangeRequest::default()
         }
     }
 
     /// A failure for a person, with the next step.
     pub(super) fn failed(&self, status: &Status) -> BackupError {
-        let next = if status.code() == Code::Unauthenticated || status.message().contains("user name is empty") {
+        let next = if lacks_login(status) {
             "; name a user with the role root (--user), or that of the source of an import or a migration (--from-user)"
         } else if status.code() == Code::PermissionDenied && !self.prefix.0.is_empty() {
             "; check the prefix, and whether the login may read all of it"
@@ -222,13 +310,15 @@ impl Calls {
             }
         } else if passes(status) && status.message().starts_with("etcdserver: ") {
             "; check that a majority of the keyspace's members are up"
+        } else if passes(status) && self.servers.cluster.get().is_some() {
+            "; it has answered before, and no other named member does now. Check that they run, or name more of them"
         } else if passes(status) {
             "; check the address, whether it needs https://, and in the server's log whether it accepts the client certificate"
         } else {
             ""
         };
         BackupError::Read {
-            from: self.address.clone(),
+            from: self.address().to_owned(),
             why: format!("{}{next}", status.message()),
         }
     }
@@ -240,7 +330,7 @@ impl Calls {
                 id: lease.0,
                 keys: false,
             });
-            let mut client = LeaseClient::new(self.channel.clone());
+            let mut client = LeaseClient::new(self.channel());
             Ok::<_, Status>(client.lease_time_to_live(request).await?.into_inner())
         };
         let found = match self.patiently(call).await {
@@ -255,53 +345,4 @@ impl Calls {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_compacted_revision_is_told_from_other_refusals() {
-        let calls = Calls {
-            channel: tonic::transport::Endpoint::from_static("http://127.0.0.1:1").connect_lazy(),
-            address: "here".to_owned(),
-            login: None,
-            keyspace: None,
-            platform_token: None,
-            prefix: KeyPrefix::default(),
-        };
-        let at = Revision(7);
-        let compacted = Status::out_of_range("etcdserver: mvcc: required revision has been compacted");
-        assert_eq!(refusal(&calls, &compacted, at), BackupError::Compacted { after: at });
-        let denied = refusal(&calls, &Status::permission_denied("etcdserver: permission denied"), at);
-        assert!(denied.to_string().contains("role root"), "{denied}");
-        let leaderless = calls.failed(&Status::unavailable("etcdserver: no leader"));
-        assert!(leaderless.to_string().contains("a majority"), "{leaderless}");
-        let throttled = Status::resource_exhausted("etcdserver: too many requests");
-        assert!(
-            passes(&throttled)
-                && calls
-                    .failed(&throttled)
-                    .to_string()
-                    .contains("limits.requestsPerSecond")
-        );
-    }
-
-    #[tokio::test]
-    async fn a_user_logs_in_again_when_the_server_has_forgotten_that_and_no_log_shows_the_password() {
-        let calls = Calls {
-            channel: tonic::transport::Endpoint::from_static("http://127.0.0.1:1").connect_lazy(),
-            address: "here".to_owned(),
-            login: Some(Arc::new(Login::new(Credentials::Password {
-                name: "root".to_owned(),
-                password: "secret".to_owned(),
-            }))),
-            keyspace: None,
-            platform_token: None,
-            prefix: KeyPrefix::default(),
-        };
-        assert!(calls.is_logged_out(&Status::unauthenticated("etcdserver: invalid auth token")));
-        let changed = Status::invalid_argument("etcdserver: revision of auth store is old");
-        assert!(calls.is_logged_out(&changed));
-        assert!(!calls.is_logged_out(&Status::permission_denied("etcdserver: permission denied")));
-        assert!(!format!("{calls:?}").contains("secret"));
-    }
-}
+mod tests;

@@ -2,6 +2,7 @@
 
 use super::calls::{Calls, Credentials, Login, despite_limits, refusal};
 use super::prefix::KeyPrefix;
+use super::servers::{Server, Servers};
 use super::watch::Watching;
 use super::{ChangeStream, Head, Page, Source};
 use crate::target::members::Members;
@@ -64,14 +65,7 @@ impl EtcdSource {
     #[must_use]
     pub fn new(channel: Channel, address: String) -> Self {
         Self {
-            calls: Calls {
-                channel,
-                address,
-                login: None,
-                keyspace: None,
-                platform_token: None,
-                prefix: KeyPrefix::default(),
-            },
+            calls: Calls::new(channel, address),
             lacks_streams: Arc::default(),
             lacks_parts: Arc::default(),
             reports_progress: Arc::default(),
@@ -80,6 +74,19 @@ impl EtcdSource {
             tenant: None,
             keyspace_id: None,
         }
+    }
+
+    /// Goes on with one of these other members whenever the present one fails. Each has its address.
+    #[must_use]
+    pub fn with_other_members(mut self, others: Vec<(String, Channel)>) -> Self {
+        let others = others.into_iter().map(|(address, channel)| Server { address, channel });
+        self.calls.servers = Arc::new(Servers::new(self.calls.servers.current().clone(), others));
+        self
+    }
+
+    /// Goes on with another member at once if only that does a linearizable read.
+    pub async fn choose_member(&self) {
+        self.calls.choose().await;
     }
 
     /// Leaves out keys whose values the server has lost, and lists them in [`Source::lost_keys`].
@@ -105,10 +112,10 @@ impl EtcdSource {
         self.with_prefix(other.calls.prefix.0.clone(), other.owns_prefix)
     }
 
-    /// The server's address.
+    /// The address of the member that is read now.
     #[must_use]
     pub fn address(&self) -> &str {
-        &self.calls.address
+        self.calls.address()
     }
 
     /// Reads this keyspace of Althing or none: without it, an address that means no keyspace by name means the default one.
@@ -117,7 +124,7 @@ impl EtcdSource {
     /// If no keyspace can have the name.
     pub fn of_keyspace(mut self, name: &str) -> Result<Self, BackupError> {
         let name = name.parse::<AsciiMetadataValue>().map_err(|_| BackupError::Read {
-            from: self.calls.address.clone(),
+            from: self.calls.address().to_owned(),
             why: format!("{name:?} is no name of a keyspace"),
         })?;
         self.calls.keyspace = Some(name);
@@ -218,7 +225,7 @@ impl EtcdSource {
 
     fn kv(&self) -> KvClient<Channel> {
         // A single key may have more than the four MiB that clients take otherwise.
-        KvClient::new(self.calls.channel.clone()).max_decoding_message_size(usize::MAX)
+        KvClient::new(self.calls.channel()).max_decoding_message_size(usize::MAX)
     }
 
     pub(super) async fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Status> {
@@ -276,7 +283,7 @@ impl EtcdSource {
             let mut request = self.calls.request(SnapshotRequest {});
             let part = AsciiMetadataValue::from_static(USERS);
             request.metadata_mut().insert(PART, part);
-            let client = MaintenanceClient::new(self.calls.channel.clone());
+            let client = MaintenanceClient::new(self.calls.channel());
             let answer = client.max_decoding_message_size(usize::MAX).snapshot(request).await?;
             if answer.metadata().get(PART).is_none() {
                 return Ok(None);
@@ -294,7 +301,7 @@ impl EtcdSource {
     }
 
     async fn status_metadata(&self) -> Result<MetadataMap, Status> {
-        let mut client = MaintenanceClient::new(self.calls.channel.clone());
+        let mut client = MaintenanceClient::new(self.calls.channel());
         match client.status(self.calls.request(StatusRequest {})).await {
             // Althing tells each user its status. An etcd may tell only root, and a proxy may lack the call.
             Err(status) if [Code::PermissionDenied, Code::Unimplemented].contains(&status.code()) => {
@@ -319,19 +326,18 @@ impl EtcdSource {
         // Before the revision: if the keyspace is replaced in between, the next head has another id, and shows it.
         let ids = self.calls.patiently(|| self.ids()).await;
         let (keyspace_id, tenant) = ids.map_err(|status| self.calls.failed(&status))?;
-        let request = RangeRequest {
-            key: self.calls.prefix.start(),
-            range_end: self.calls.prefix.end(),
-            limit: 1,
-            keys_only: true,
-            ..RangeRequest::default()
-        };
+        let mut request = self.calls.revision_read();
+        if keyspace_id.is_some() {
+            // Althing may answer with the revision of the keys that are read.
+            (request.range_end, request.limit) = (self.calls.prefix.end(), 1);
+        }
         let answer = self.range(&request).await;
         let answer = answer.map_err(|status| self.calls.failed(&status))?;
         let header = answer.header.ok_or_else(|| BackupError::Read {
-            from: self.calls.address.clone(),
+            from: self.calls.address().to_owned(),
             why: "the answer has no header; is it an etcd?".to_owned(),
         })?;
+        self.calls.servers.cluster.get_or_init(|| header.cluster_id);
         let cluster = format!("{:016x}", header.cluster_id);
         let tenant = tenant.or_else(|| Some(state_id(&cluster, keyspace_id?)));
         Ok((
@@ -344,9 +350,9 @@ impl EtcdSource {
         ))
     }
 
-    async fn all_leases(&self) -> Result<Vec<LeaseId>, BackupError> {
+    async fn all_leases(&self) -> Result<BTreeSet<LeaseId>, BackupError> {
         let call = || async {
-            let mut client = LeaseClient::new(self.calls.channel.clone()).max_decoding_message_size(usize::MAX);
+            let mut client = LeaseClient::new(self.calls.channel()).max_decoding_message_size(usize::MAX);
             let mut request = self.calls.request(LeaseLeasesRequest {});
             // A member that is cut off would list its own copy.
             request
@@ -361,10 +367,10 @@ impl EtcdSource {
     }
 
     /// Reads all keys: nothing else tells whose a lease is.
-    async fn leases_of_keys(&self, at: Revision) -> Result<BTreeSet<LeaseId>, BackupError> {
+    async fn leases_of_keys(&self) -> Result<BTreeSet<LeaseId>, BackupError> {
         let (mut leases, mut last) = (BTreeSet::new(), None);
         loop {
-            let mut page = self.page(at, last.as_ref()).await?;
+            let mut page = self.page(Revision(0), last.as_ref()).await?;
             leases.extend(
                 page.rows
                     .iter()
@@ -381,7 +387,7 @@ impl EtcdSource {
     /// Whether its authentication is on.
     async fn needs_login(&self) -> Result<bool, Status> {
         let call = || async {
-            let mut client = AuthClient::new(self.calls.channel.clone());
+            let mut client = AuthClient::new(self.calls.channel());
             let answer = client.auth_status(self.calls.request(AuthStatusRequest {})).await?;
             Ok::<_, Status>(answer.into_inner().enabled)
         };
@@ -400,7 +406,7 @@ impl EtcdSource {
     /// Whether an etcd has users.
     async fn has_users(&self) -> Result<bool, Status> {
         let call = || async {
-            let mut client = AuthClient::new(self.calls.channel.clone());
+            let mut client = AuthClient::new(self.calls.channel());
             let answer = client.user_list(self.calls.request(AuthUserListRequest {})).await?;
             Ok::<_, Status>(!answer.into_inner().users.is_empty())
         };
@@ -414,7 +420,7 @@ impl EtcdSource {
     pub async fn save(&self, file: &mut (dyn Write + Send), report: Report<'_>) -> Result<Progress, BackupError> {
         let failed = |status: Status| self.calls.failed(&status);
         let request = self.calls.request(SnapshotRequest {});
-        let client = MaintenanceClient::new(self.calls.channel.clone());
+        let client = MaintenanceClient::new(self.calls.channel());
         let answer = client.max_decoding_message_size(usize::MAX).snapshot(request).await;
         let mut pieces = answer.map_err(failed)?.into_inner();
         let mut progress = Progress::default();
@@ -452,7 +458,7 @@ impl Source for EtcdSource {
         let ids = self.keyspace_id.zip(head.keyspace_id);
         if (self.tenant.is_some() && self.tenant != tenant) || ids.is_some_and(|(pinned, present)| pinned != present) {
             return Err(BackupError::Read {
-                from: self.calls.address.clone(),
+                from: self.calls.address().to_owned(),
                 why: "another keyspace has taken its place; run the command again".to_owned(),
             });
         }
@@ -464,21 +470,20 @@ impl Source for EtcdSource {
     }
 
     async fn leases(&self) -> Result<Vec<LeaseRow>, BackupError> {
-        self.leases_of_copy(Revision(0), &BTreeSet::new()).await
+        self.live_leases(&self.lease_ids().await?).await
     }
 
-    async fn leases_of_copy(&self, at: Revision, known: &BTreeSet<LeaseId>) -> Result<Vec<LeaseRow>, BackupError> {
-        let listed = if self.is_shared() {
-            let of_keys = match self.leases_of_keys(at).await {
-                Err(BackupError::Compacted { .. }) => self.leases_of_keys(Revision(0)).await?,
-                of_keys => of_keys?,
-            };
-            of_keys.union(known).copied().collect()
+    async fn lease_ids(&self) -> Result<BTreeSet<LeaseId>, BackupError> {
+        if self.is_shared() {
+            self.leases_of_keys().await
         } else {
-            self.all_leases().await?
-        };
+            self.all_leases().await
+        }
+    }
+
+    async fn live_leases(&self, ids: &BTreeSet<LeaseId>) -> Result<Vec<LeaseRow>, BackupError> {
         let calls = self.calls.clone();
-        let asked = stream::iter(listed).map(move |lease| {
+        let asked = stream::iter(ids.clone()).map(move |lease| {
             let calls = calls.clone();
             async move { calls.time_to_live(lease).await }
         });

@@ -33,7 +33,7 @@ fn if_offered<T>(response: Result<T, Status>) -> Result<Option<T>, Status> {
 impl EtcdSource {
     pub(super) fn unfit(&self, why: impl Into<String>) -> BackupError {
         BackupError::Unfit {
-            from: self.calls.address.clone(),
+            from: self.calls.address().to_owned(),
             why: why.into(),
         }
     }
@@ -64,7 +64,7 @@ impl EtcdSource {
                 action: AlarmAction::Get.into(),
                 ..AlarmRequest::default()
             });
-            MaintenanceClient::new(self.calls.channel.clone()).alarm(request).await
+            MaintenanceClient::new(self.calls.channel()).alarm(request).await
         };
         let response = if_offered(self.calls.patiently(call).await).map_err(|status| self.calls.failed(&status))?;
         Ok(response
@@ -88,8 +88,8 @@ impl EtcdSource {
     /// # Errors
     /// If it cannot be read.
     pub async fn member(&self) -> Result<(u64, u64), BackupError> {
-        let prefix = &self.calls.prefix;
-        let header = self.first_key(prefix.start(), prefix.end()).await?.header;
+        let answer = self.range(&self.calls.revision_read()).await;
+        let header = answer.map_err(|status| self.calls.failed(&status))?.header;
         Ok(header.map_or((0, 0), |header| (header.cluster_id, header.member_id)))
     }
 
@@ -100,14 +100,12 @@ impl EtcdSource {
     pub async fn other_voters(&self) -> Result<Vec<String>, BackupError> {
         let call = || async {
             let request = self.calls.request(MemberListRequest::default());
-            ClusterClient::new(self.calls.channel.clone())
-                .member_list(request)
-                .await
+            ClusterClient::new(self.calls.channel()).member_list(request).await
         };
         let response = if_offered(self.calls.patiently(call).await).map_err(|status| self.calls.failed(&status))?;
         let list = response.map(tonic::Response::into_inner).unwrap_or_default();
         let own = list.header.map(|header| header.member_id);
-        let scheme = if self.calls.address.starts_with("https://") {
+        let scheme = if self.calls.address().starts_with("https://") {
             "https://"
         } else {
             "http://"
@@ -121,7 +119,7 @@ impl EtcdSource {
     /// The hash of its history up to a revision, and where that begins; `None` if it does not tell, as to all but root.
     async fn history_hash(&self, at: Revision) -> Option<(u32, i64)> {
         let request = self.calls.request(HashKvRequest { revision: at.0 });
-        let mut client = MaintenanceClient::new(self.calls.channel.clone());
+        let mut client = MaintenanceClient::new(self.calls.channel());
         let response = client.hash_kv(request).await.ok()?.into_inner();
         Some((response.hash, response.compact_revision))
     }
@@ -148,7 +146,7 @@ impl EtcdSource {
                 "{} of its keys are not as at the member {}, such as \"{}\", so one of the two is corrupt\n  \
                  find it by `etcdctl endpoint hashkv --cluster`, remove or replace it, and try again",
                 compared.different,
-                other.calls.address,
+                other.address(),
                 key.escape_ascii()
             )));
         }

@@ -365,7 +365,7 @@ impl EtcdFence {
     }
 
     fn auth(&self) -> AuthClient<Channel> {
-        AuthClient::new(self.calls.channel.clone())
+        AuthClient::new(self.calls.channel())
     }
 
     async fn add_role(&self, name: String) -> Result<(), Status> {
@@ -418,7 +418,7 @@ impl EtcdFence {
             member_id,
             alarm: AlarmType::Corrupt.into(),
         };
-        let mut client = MaintenanceClient::new(self.calls.channel.clone());
+        let mut client = MaintenanceClient::new(self.calls.channel());
         let alarms = client.alarm(self.calls.request(request)).await?.into_inner().alarms;
         Ok(alarms.iter().map(|alarm| alarm.member_id).collect())
     }

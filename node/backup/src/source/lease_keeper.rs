@@ -1,4 +1,4 @@
-//! Renews the leases of a fenced prefix. From 3.7 on, etcd refuses the keep-alives of a client that cannot write a lease's keys.
+//! Renews the leases of a fenced prefix. From 3.5.28 and 3.6.9 on, etcd refuses the keep-alives of a client that cannot write a lease's keys.
 
 use super::Source;
 use super::calls::Calls;
@@ -84,7 +84,7 @@ async fn renew(calls: &Calls, leases: Vec<LeaseId>) -> Result<Vec<(LeaseId, Dura
         return Ok(renewed);
     }
     let requests = Vec::from_iter(leases.iter().map(|lease| LeaseKeepAliveRequest { id: lease.0 }));
-    let mut client = LeaseClient::new(calls.channel.clone());
+    let mut client = LeaseClient::new(calls.channel());
     let responses = client.lease_keep_alive(calls.request(stream::iter(requests))).await?;
     let mut responses = responses.into_inner();
     while renewed.len() < leases.len()

@@ -7,6 +7,8 @@ pub mod fence;
 pub mod lease_keeper;
 pub(crate) mod prefix;
 mod preflight;
+mod retry;
+mod servers;
 pub mod snapshot;
 mod watch;
 
@@ -32,9 +34,16 @@ pub trait Source: Send + Sync {
     /// Its leases, with the time that each was granted.
     async fn leases(&self) -> Result<Vec<LeaseRow>, BackupError>;
 
-    /// As [`Source::leases`], for a copy at this revision, whose keys have had at least the `known` ones.
-    async fn leases_of_copy(&self, _at: Revision, _known: &BTreeSet<LeaseId>) -> Result<Vec<LeaseRow>, BackupError> {
-        self.leases().await
+    /// The ids of its leases, which cost less than their times. Of a [shared](Source::is_shared) one, that takes all its keys.
+    async fn lease_ids(&self) -> Result<BTreeSet<LeaseId>, BackupError> {
+        Ok(self.leases().await?.into_iter().map(|row| row.lease).collect())
+    }
+
+    /// Those of these leases that have not ended, with the time that each was granted.
+    async fn live_leases(&self, ids: &BTreeSet<LeaseId>) -> Result<Vec<LeaseRow>, BackupError> {
+        let mut leases = self.leases().await?;
+        leases.retain(|row| ids.contains(&row.lease));
+        Ok(leases)
     }
 
     /// The next keys at a revision, in their order: those after a key, or the first ones. A page has about

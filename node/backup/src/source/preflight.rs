@@ -17,7 +17,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 const UNUSED_SUFFIX: &[u8] = b"\0althing-probe\0";
 
 async fn probe_watch(source: &EtcdSource, calls: Calls) -> Result<(), BackupError> {
-    let from = calls.address.clone();
+    let from = calls.address().to_owned();
     let probe = async {
         // From the last change, unless that is compacted: an old etcd reports progress only after an event.
         let mut back = 1;
@@ -48,7 +48,7 @@ impl EtcdSource {
     pub async fn preflight(&self) -> Result<Head, BackupError> {
         let refusal = |why: &str| {
             Err(BackupError::Read {
-                from: self.calls.address.clone(),
+                from: self.calls.address().to_owned(),
                 why: why.to_owned(),
             })
         };
@@ -97,7 +97,7 @@ impl EtcdSource {
 
     /// Asks once: passing failures are left to the calls that follow, which are repeated.
     async fn refusal_of_leases(&self) -> Option<Status> {
-        let mut client = LeaseClient::new(self.calls.channel.clone());
+        let mut client = LeaseClient::new(self.calls.channel());
         let asked = client.lease_time_to_live(self.calls.request(LeaseTimeToLiveRequest { id: 1, keys: false }));
         timeout(PROBE_TIMEOUT, asked).await.ok().and_then(Result::err)
     }

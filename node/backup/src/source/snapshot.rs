@@ -28,6 +28,13 @@ const USERS: [&str; 3] = ["auth", "authUsers", "authRoles"];
 const STUB: &[u8] = b"This is no database, and a copy of it is no backup";
 /// Bytes that are read at once for the checksum.
 const READ_BYTES: usize = 1 << 20;
+/// How the archives begin that k3s, Gardener and scripts make of snapshots, and what unpacks each.
+const ARCHIVES: [(&[u8], &str); 4] = [
+    (b"\x1f\x8b", "gunzip"),
+    (b"PK\x03\x04", "unzip"),
+    (b"\x28\xb5\x2f\xfd", "unzstd"),
+    (b"\xfd7zXZ", "unxz"),
+];
 
 /// `leasepb.Lease`.
 #[derive(Clone, PartialEq, Message)]
@@ -81,10 +88,20 @@ fn users(database: &mut Database<impl Read + Seek>) -> io::Result<Users> {
     Ok(Users(althing_bolt::file(buckets).into()))
 }
 
-fn is_stub(file: &mut impl Read) -> io::Result<bool> {
+/// Why a file that begins so is no snapshot, with the way on.
+fn other_kind(file: &mut impl Read) -> io::Result<Option<String>> {
     let mut start = Vec::new();
     file.take(STUB.len() as u64).read_to_end(&mut start)?;
-    Ok(start == STUB)
+    if start == STUB {
+        return Ok(Some(
+            "it is no backup, but a copy of the stub that Althing keeps at member/snap/db, and has no keys\n  \
+             have the script that copies this file run `etcdctl snapshot save` or `althing backup` instead"
+                .to_owned(),
+        ));
+    }
+    let archive = ARCHIVES.iter().find(|(magic, _)| start.starts_with(magic));
+    Ok(archive
+        .map(|(_, tool)| format!("it is compressed\n  unpack it with `{tool}`, and name the file that comes out")))
 }
 
 /// Checks the checksum behind the pages, and returns whether there is one.
@@ -128,14 +145,9 @@ impl<F: Read + Seek> Snapshot<F> {
     /// If it is damaged, or no database of etcd.
     pub fn open(name: &str, mut file: F) -> Result<Self, BackupError> {
         let failed = |error: io::Error| damaged(name, error);
-        if is_stub(&mut file).map_err(failed)? {
-            return Err(BackupError::Unfit {
-                from: name.to_owned(),
-                why:
-                    "it is no backup, but a copy of the stub that Althing keeps at member/snap/db, and has no keys\n  \
-                      have the script that copies this file run `etcdctl snapshot save` or `althing backup` instead"
-                        .to_owned(),
-            });
+        if let Some(why) = other_kind(&mut file).map_err(failed)? {
+            let from = name.to_owned();
+            return Err(BackupError::Unfit { from, why });
         }
         let has_checksum = check(&mut file).map_err(failed)?;
         let mut database = Database::open(file).map_err(failed)?;
@@ -297,6 +309,14 @@ mod tests {
             let file = althing_bolt::file([("alarm", alarms), ("key", BTreeMap::new())]);
             let examined = Snapshot::open("db", io::Cursor::new(file)).unwrap().examine();
             assert_eq!(examined.is_err(), is_refused, "{row:?}");
+        }
+    }
+
+    #[test]
+    fn an_archive_is_refused_with_the_command_that_unpacks_it() {
+        for (start, tool) in [(&b"\x1f\x8b\x08\0"[..], "`gunzip`"), (b"PK\x03\x04\x14\0", "`unzip`")] {
+            let refusal = Snapshot::open("db", io::Cursor::new(start)).err().unwrap().to_string();
+            assert!(refusal.contains(tool), "{refusal}");
         }
     }
 

@@ -1,7 +1,8 @@
 //! The changes of a keyspace, by one watch of all its keys.
 
-use super::calls::{Calls, PAUSE, TRIES_MAX, passes};
+use super::calls::Calls;
 use super::etcd::{LEASES_AT_ONCE, row};
+use super::retry::RetryState;
 use super::{ChangeStream, Changes, ENDED_TTL};
 use crate::{BackupError, Change, LeaseId, LeaseRow, LoadBatch, Revision};
 use althing_proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -49,8 +50,9 @@ pub(super) struct Watching {
     /// Leases that the next changes need.
     leases: Vec<LeaseRow>,
     known: BTreeSet<LeaseId>,
-    /// How often in a row the server was lost.
-    lost: u32,
+    /// The number of the server that was asked last.
+    server: usize,
+    retry: RetryState,
     quiet: Duration,
 }
 
@@ -85,7 +87,8 @@ impl Watching {
             ready: None,
             leases: Vec::new(),
             known: BTreeSet::new(),
-            lost: 0,
+            server: 0,
+            retry: RetryState::default(),
             quiet: QUIET,
         }
     }
@@ -106,7 +109,7 @@ impl Watching {
         let (mut requests, sent) = mpsc::channel(REQUESTS_MAX);
         let sending = requests.try_send(request(RequestUnion::CreateRequest(create)));
         sending.map_err(|_| Status::internal("the request for a watch was not sent"))?;
-        let client = WatchClient::new(self.calls.channel.clone());
+        let client = WatchClient::new(self.calls.channel());
         let answer = client
             .max_decoding_message_size(usize::MAX)
             .watch(self.calls.request(sent))
@@ -119,10 +122,10 @@ impl Watching {
     }
 
     async fn tells_progress(&self) -> Result<bool, Status> {
-        let mut client = MaintenanceClient::new(self.calls.channel.clone());
+        let mut client = MaintenanceClient::new(self.calls.channel());
         match client.status(self.calls.request(StatusRequest {})).await {
             Ok(status) => Ok(answers_in_order(&status.into_inner().version)),
-            Err(status) if passes(&status) => Err(status),
+            Err(status) if !self.calls.retry_time(&status).is_zero() => Err(status),
             // Only releases that answer in order tell their status to root alone.
             Err(status) if status.code() == Code::PermissionDenied => Ok(true),
             // A server that does not tell its version may have any.
@@ -134,42 +137,34 @@ impl Watching {
     pub(super) async fn begin(&mut self) -> Result<(), BackupError> {
         self.pending.clear();
         loop {
+            self.server = self.calls.servers.number();
             match self.open().await {
                 Ok(open) => {
                     self.open = Some(open);
                     return Ok(());
                 }
-                Err(status) => self.lose(&status)?,
+                Err(status) => self.lose(status).await?,
             }
-            tokio::time::sleep(PAUSE).await;
         }
     }
 
-    /// Notes that the server is lost; an error if it has been too often, or will not be different the next time.
-    fn lose(&mut self, status: &Status) -> Result<(), BackupError> {
+    /// Waits until the watch may be opened again; an error if it has failed for too long, or will fail alike.
+    async fn lose(&mut self, status: Status) -> Result<(), BackupError> {
         self.open = None;
-        self.lost += 1;
-        if passes(status) && self.lost < TRIES_MAX {
-            Ok(())
-        } else {
-            Err(self.calls.failed(status))
-        }
+        let recovered = self.calls.recover(status, self.server, &mut self.retry).await;
+        recovered.map_err(|status| self.calls.failed(&status))
     }
 
     fn take(&mut self, response: WatchResponse) -> Result<(), BackupError> {
         if response.canceled {
             self.open = None;
-            return Err(if response.compact_revision > 0 {
-                BackupError::Compacted { after: self.through }
-            } else {
-                self.calls.failed(&Status::aborted(response.cancel_reason))
-            });
+            return Err(BackupError::Compacted { after: self.through });
         }
         if response.created {
             // Its revision is the present one, and says nothing of the changes that were sent.
             return Ok(());
         }
-        self.lost = 0;
+        self.retry = RetryState::default();
         if response.events.is_empty() {
             let revision = response.header.map_or(0, |header| header.revision);
             // Between the pieces of a transaction it says nothing of the rest.
@@ -244,24 +239,27 @@ impl ChangeStream for Watching {
                 };
                 return Ok(Changes { batch, through });
             }
-            let Some(open) = &mut self.open else {
+            // A member that is cut off keeps its watches open, and says for ever that nothing has changed.
+            let is_current = self.server == self.calls.servers.number();
+            let Some(open) = self.open.as_mut().filter(|_| is_current) else {
+                self.open = None;
                 self.begin().await?;
                 continue;
             };
             match tokio::time::timeout(self.quiet, open.responses.message()).await {
                 // Every change of a key has an event, so the changes say how far it is.
-                Err(_) if !open.tells_progress => {}
+                Err(_) if !open.tells_progress => self.retry = RetryState::default(),
                 Err(_) => {
                     let question = request(RequestUnion::ProgressRequest(WatchProgressRequest {}));
                     // If there is no room, earlier questions are still on their way.
                     drop(open.requests.try_send(question));
                 }
+                Ok(Ok(Some(response))) if response.canceled && response.compact_revision <= 0 => {
+                    self.lose(Status::aborted(response.cancel_reason)).await?;
+                }
                 Ok(Ok(Some(response))) => self.take(response)?,
-                Ok(Ok(None)) => self.lose(&Status::unavailable("the server has ended the watch"))?,
-                Ok(Err(status)) => self.lose(&status)?,
-            }
-            if self.open.is_none() {
-                tokio::time::sleep(PAUSE).await;
+                Ok(Ok(None)) => self.lose(Status::unavailable("the server has ended the watch")).await?,
+                Ok(Err(status)) => self.lose(status).await?,
             }
         }
     }
@@ -277,20 +275,13 @@ impl ChangeStream for Watching {
 
 #[cfg(test)]
 mod tests {
-    use super::super::prefix::KeyPrefix;
     use super::*;
     use althing_proto::etcdserverpb::ResponseHeader;
     use althing_proto::mvccpb::{Event, KeyValue};
 
     fn watching() -> Watching {
-        let calls = Calls {
-            channel: tonic::transport::Endpoint::from_static("http://127.0.0.1:1").connect_lazy(),
-            address: "here".to_owned(),
-            login: None,
-            keyspace: None,
-            platform_token: None,
-            prefix: KeyPrefix::default(),
-        };
+        let channel = tonic::transport::Endpoint::from_static("http://127.0.0.1:1").connect_lazy();
+        let calls = Calls::new(channel, "here".to_owned());
         Watching::new(calls, Revision(5))
     }
 

@@ -3,6 +3,11 @@
 //! Keys are read page by page, and what changes meanwhile is loaded beside them: of each key the newest change counts. So a
 //! compaction that overtakes the reader does no harm, and an interrupted import goes on with the next page.
 
+mod leases;
+#[cfg(test)]
+mod tests;
+
+use self::leases::CopiedLeases;
 use super::compare::Compared;
 use super::fingerprint::SourceFingerprint;
 use super::survivors::Survivors;
@@ -10,7 +15,7 @@ use super::{BEHIND_MAX, Clients, Leases, Progress, Report, load, load_users, new
 use crate::source::snapshot::Snapshot;
 use crate::source::{ChangeStream, Changes, ENDED_TTL};
 use crate::target::stage::Stage;
-use crate::{BATCH_BYTES, BackupError, Change, LeaseId, LoadBatch, Revision, Source, Target};
+use crate::{BATCH_BYTES, BackupError, Change, LeaseId, LeaseRow, LoadBatch, Revision, Source, Target};
 use althing_kv::load::revision_after;
 use bytes::Bytes;
 use futures::FutureExt;
@@ -42,7 +47,6 @@ fn with_backlog(mut all: Changes, stream: &mut dyn ChangeStream) -> Result<Chang
             break;
         }
         added.add(&next.batch);
-        all.batch.leases.extend(next.batch.leases);
         all.batch.changes.extend(next.batch.changes);
     }
     Ok(all)
@@ -86,8 +90,9 @@ pub struct Import<'a> {
     note: Note<'a>,
     place: ImportPosition,
     changes: Box<dyn ChangeStream>,
-    /// Leases that are loaded.
-    leases: Leases,
+    leases: CopiedLeases,
+    /// Whether a later run may go on with this load.
+    is_resumable: bool,
     progress: Progress,
     /// The revision of the next compaction, and the bytes that were loaded up to it.
     compaction: Option<(i64, u64)>,
@@ -107,6 +112,11 @@ impl<'a> Import<'a> {
         note: Note<'a>,
     ) -> Result<Self, BackupError> {
         let head = source.head().await?;
+        let mut earlier = Leases::default();
+        if source.is_shared() && place.is_some() {
+            // Those of the keys that the interrupted run has loaded.
+            earlier.add(&source.leases().await?);
+        }
         let place = place.unwrap_or_else(|| ImportPosition {
             cluster: head.cluster.clone(),
             // With the change at this revision: if that is a deletion, no key shows it, and a watch may go on from there.
@@ -129,7 +139,8 @@ impl<'a> Import<'a> {
             note,
             place,
             changes,
-            leases: Leases::default(),
+            leases: CopiedLeases::new(source.is_shared(), earlier.0),
+            is_resumable: true,
             progress: Progress::default(),
             compaction: None,
             fingerprint: None,
@@ -153,25 +164,13 @@ impl<'a> Import<'a> {
         let (mut is_old, mut tries) = (true, 0);
         while !self.place.is_read {
             if is_old {
-                // Keys of this revision have leases that were there before it.
                 let head = source.head().await?;
                 self.place.read_at = self.place.read_at.max(head.revision.0);
-                if !source.is_shared() {
-                    self.load_leases().await?;
-                }
                 is_old = false;
             }
             let after = self.place.last.clone();
-            let page = {
-                let mut read = source.page(Revision(self.place.read_at), after.as_ref());
-                loop {
-                    tokio::select! {
-                        page = &mut read => break page,
-                        changes = self.changes.next() => self.take(changes?).await?,
-                    }
-                }
-            };
-            let page = match page {
+            let read = source.page(Revision(self.place.read_at), after.as_ref());
+            let page = match self.follow(read).await? {
                 Err(BackupError::Compacted { .. }) if tries < TRIES_MAX => {
                     (is_old, tries) = (true, tries + 1);
                     continue;
@@ -180,13 +179,29 @@ impl<'a> Import<'a> {
             };
             tries = 0;
             let last = page.rows.last().map(|row| row.key.clone());
-            let batch = self.leases.batch(page.rows);
+            let batch = self.leases.page(page.rows);
             self.load(batch).await?;
             self.place.last = last.or(after);
             self.place.is_read = !page.more;
             self.tell();
         }
+        self.leases.end_pages();
         Ok(())
+    }
+
+    /// Says that no later run goes on with this load. Only then do its leases get their time before the end.
+    pub fn forgo_resumption(&mut self) {
+        self.is_resumable = false;
+    }
+
+    /// Brings the leases up to date while it follows, after [`Import::keys`]. The end asks only for those that have changed since.
+    ///
+    /// # Errors
+    /// As [`Import::keys`].
+    pub async fn catch_up_leases(&mut self) -> Result<(), BackupError> {
+        let (source, asked) = (self.source, self.leases_to_ask().await?);
+        let live = self.follow(source.live_leases(&asked)).await??;
+        self.load_leases(&asked, &live).await
     }
 
     /// Compares the keys that `stage`, its target, has with those of the source. It goes on following between two pages.
@@ -230,11 +245,11 @@ impl<'a> Import<'a> {
     ///
     /// # Errors
     /// As [`Import::keys`].
-    pub async fn follow(&mut self, until: impl Future<Output = ()>) -> Result<(), BackupError> {
+    pub async fn follow<T>(&mut self, until: impl Future<Output = T>) -> Result<T, BackupError> {
         let mut until = std::pin::pin!(until);
         loop {
             tokio::select! {
-                () = &mut until => return Ok(()),
+                outcome = &mut until => return Ok(outcome),
                 changes = self.changes.next() => self.take(changes?).await?,
             }
         }
@@ -267,10 +282,10 @@ impl<'a> Import<'a> {
         Revision(self.place.through)
     }
 
-    /// The leases that it has loaded, of which some may have ended.
+    /// The leases that it knows, of which some may have ended.
     #[must_use]
-    pub fn leases(&self) -> &BTreeSet<LeaseId> {
-        &self.leases.0
+    pub fn leases(&self) -> BTreeSet<LeaseId> {
+        self.leases.ids()
     }
 
     /// Ends the keys, after [`Import::hurry`].
@@ -304,25 +319,15 @@ impl<'a> Import<'a> {
     }
 
     async fn finish_at(mut self, moved: Option<(Revision, Clients)>) -> Result<Imported, BackupError> {
-        // Also those that were granted since then and have no keys: clients renew them.
-        let leases = self.source.leases_of_copy(self.through(), &self.leases.0).await?;
-        let mut ended = self.leases.0;
-        for row in &leases {
-            ended.remove(&row.lease);
-        }
+        self.forgo_resumption();
+        let asked = self.leases_to_ask().await?;
+        let live = self.source.live_leases(&asked).await?;
+        self.load_leases(&asked, &live).await?;
+        let mut ended = self.leases.ended();
         if self.source.head().await?.revision.0 > self.place.through {
             // Some may have ended later, and have their keys here. All expire in a second.
             ended.clear();
         }
-        load(
-            self.target,
-            LoadBatch {
-                leases,
-                changes: Vec::new(),
-            },
-            &mut self.progress,
-        )
-        .await?;
         let (revision, clients) = match moved {
             Some(moved) => moved,
             None => {
@@ -335,7 +340,7 @@ impl<'a> Import<'a> {
         };
         // While keys were read, changes came beside them. From here on all are there, in their order.
         let compacted = Revision(self.place.read_at).min(revision);
-        self.target.finish(revision, compacted, &Vec::from_iter(ended)).await?;
+        self.target.finish(revision, compacted, &ended).await?;
         Ok(Imported {
             revision,
             progress: self.progress,
@@ -343,10 +348,21 @@ impl<'a> Import<'a> {
         })
     }
 
-    async fn load_leases(&mut self) -> Result<(), BackupError> {
-        let present = self.source.leases().await?;
+    /// The leases whose time is unknown, or that may have ended.
+    async fn leases_to_ask(&mut self) -> Result<BTreeSet<LeaseId>, BackupError> {
+        if self.source.is_shared() {
+            return Ok(self.leases.doubtful());
+        }
+        // Also those that have no keys: clients renew them.
+        let listed = self.source.lease_ids().await?;
+        Ok(self.leases.compare_with(&listed))
+    }
+
+    async fn load_leases(&mut self, asked: &BTreeSet<LeaseId>, live: &[LeaseRow]) -> Result<(), BackupError> {
+        self.leases.answer(asked, live);
         let batch = LoadBatch {
-            leases: self.leases.new_ones(present),
+            // A later run would not know these leases, so one that ends before it would come back.
+            leases: self.leases.unloaded(!self.is_resumable),
             changes: Vec::new(),
         };
         self.load(batch).await
@@ -354,8 +370,8 @@ impl<'a> Import<'a> {
 
     async fn take(&mut self, first: Changes) -> Result<(), BackupError> {
         let changes = with_backlog(first, &mut *self.changes)?;
-        self.leases.add(&changes.batch.leases);
-        self.load(changes.batch).await?;
+        let batch = self.leases.changes(changes.batch.changes);
+        self.load(batch).await?;
         self.place.through = self.place.through.max(changes.through.0);
         if !self.place.is_read {
             // The next keys are read as they are now, so that a compaction seldom comes first.
@@ -366,10 +382,7 @@ impl<'a> Import<'a> {
         Ok(())
     }
 
-    /// Leases get their time to live only at the end. So one that ends before does not come back, even if an interrupted run
-    /// has loaded it.
-    async fn load(&mut self, mut batch: LoadBatch) -> Result<(), BackupError> {
-        batch.leases.iter_mut().for_each(|row| row.ttl = ENDED_TTL);
+    async fn load(&mut self, batch: LoadBatch) -> Result<(), BackupError> {
         if let Some((fingerprint, newest)) = self
             .fingerprint
             .zip(batch.changes.iter().max_by_key(|change| change.revision()))
@@ -451,42 +464,4 @@ pub async fn snapshot<F: Read + Seek>(
         progress,
         clients,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    struct Backlog(std::ops::RangeInclusive<i64>);
-
-    #[async_trait::async_trait]
-    impl ChangeStream for Backlog {
-        fn repeat_leases(&mut self) {}
-
-        async fn next(&mut self) -> Result<Changes, BackupError> {
-            let Some(revision) = self.0.next().map(Revision) else {
-                return std::future::pending().await;
-            };
-            let changes = vec![Change::Delete {
-                key: vec![b'k'; BATCH_BYTES / 10].into(),
-                revision,
-            }];
-            Ok(Changes {
-                batch: LoadBatch {
-                    leases: Vec::new(),
-                    changes,
-                },
-                through: revision,
-            })
-        }
-    }
-
-    #[tokio::test]
-    async fn a_backlog_is_loaded_in_full_batches() {
-        let mut stream = Backlog(1..=25);
-        for expected in [(10, 10), (10, 20), (5, 25)] {
-            let taken = with_backlog(stream.next().await.unwrap(), &mut stream).unwrap();
-            assert_eq!((taken.batch.changes.len(), taken.through.0), expected);
-        }
-    }
 }

@@ -137,7 +137,11 @@ impl Migration<'_> {
                 .await
                 .map_err(begin_again)?;
             work.keep_fingerprint(fingerprint);
+            if notes.is_none() {
+                work.forgo_resumption();
+            }
             work.keys().await.map_err(begin_again)?;
+            work.catch_up_leases().await.map_err(begin_again)?;
             // A tenant that moves takes its quota along.
             if examination.is_some() {
                 stage.check_quota().await?;
@@ -186,7 +190,10 @@ impl Migration<'_> {
                     }
                     continue;
                 }
+                // The first takes what has come since the copy. The second is as much work as the pause will have.
+                work.catch_up_leases().await.map_err(begin_again)?;
                 let began = Instant::now();
+                work.catch_up_leases().await.map_err(begin_again)?;
                 work.hurry().await.map_err(begin_again)?;
                 match (limit.judge(began.elapsed()), *permitted.borrow()) {
                     (CatchUpVerdict::InTime, Some(order)) => break order,

@@ -246,9 +246,7 @@ impl Migration<'_> {
                                 load,
                                 port,
                             }: ReadyCopy<'_>| {
-            // A lessor cannot begin its term in a frozen keyspace.
-            source.leases().await?;
-            work.hurry().await?;
+            // The last catch-up has listed the leases, so the source has a lessor. None can begin its term in a frozen keyspace.
             let name = self.request.target_name.as_ref();
             let freeze = DepartureAction::Freeze {
                 from: state_id(&there.cluster, tenant.keyspace_id),

@@ -196,10 +196,13 @@ impl Migration<'_> {
             layout: None,
         };
         self.target.prepare(preparation).await?;
+        // A prepared load is never resumed.
+        work.forgo_resumption();
+        work.catch_up_leases().await?;
         if etcd.fence {
             info!("{}", announcement(&fence));
             self.lease_keeper
-                .get_or_init(|| LeaseKeeper::start(source, work.leases(), work.through()));
+                .get_or_init(|| LeaseKeeper::start(source, &work.leases(), work.through()));
         }
         raise_checked(&fence).await?;
         Ok(work.hurry().await?)

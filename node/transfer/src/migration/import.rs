@@ -1,5 +1,7 @@
 //! An import of a running etcd: a move that leaves the keyspace open until its switch, and whose copy can be resumed.
 
+use std::path::Path;
+
 use althing_admin::transfer::TransferReport;
 use althing_backup::Source;
 use althing_backup::source::fence::EtcdFence;
@@ -33,12 +35,30 @@ pub struct ImportRequest {
     pub compare: bool,
 }
 
+/// Why what was taken for an address is a path, but no snapshot file.
+fn mistaken_path(address: &str) -> Option<String> {
+    let path = Path::new(address);
+    if address.contains(':') {
+        None
+    } else if path.is_dir() {
+        Some(format!(
+            "{address} is a directory\n  name a snapshot file, the file member/snap/db of a stopped member, or a running etcd"
+        ))
+    } else {
+        (address.contains('/') || path.extension().is_some_and(|extension| extension == "db"))
+            .then(|| format!("there is no file {address}\n  check the path, or name a running etcd by HOST:PORT"))
+    }
+}
+
 /// Imports a running etcd. It fails too if writes have stayed behind there.
 pub async fn import(
     request: &ImportRequest,
     endpoints: Endpoints,
     frontend: &dyn Frontend,
 ) -> Result<TransferReport, TransferError> {
+    if let Some(refusal) = request.etcd.addresses.iter().find_map(|address| mistaken_path(address)) {
+        return Err(TransferError::refusal(refusal));
+    }
     let (of_move, source) = (MigrationRequest::default(), MigrationSource::Etcd(request.etcd.clone()));
     let migration = Migration::new(&of_move, endpoints, frontend, Caller::Person)?;
     let stages = StageGuard::new(frontend);
@@ -153,5 +173,21 @@ impl Migration<'_> {
             ..TransferReport::default()
         };
         later_writes.conclude(report)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_file_or_a_directory_is_not_looked_up_as_a_host() {
+        for missing in ["./snapshots/x.db", "x.db", "/no/such/snapshot"] {
+            assert!(mistaken_path(missing).unwrap().contains("no file"), "{missing}");
+        }
+        assert!(mistaken_path(".").unwrap().contains("directory"));
+        for address in ["etcd.db:2379", "https://etcd.example/", "etcd-0.etcd"] {
+            assert_eq!(mistaken_path(address), None);
+        }
     }
 }
