@@ -31,6 +31,14 @@ pub(crate) const STOPS_ALL: &str = ": stops all members; their data stays; scale
 
 const API_VERSION: &str = "althing.dev/v1alpha1";
 const KINDS: [&str; 2] = ["RaftCluster", "ShardLayout"];
+/// Those that only the operator carries out.
+const OPERATOR_KINDS: [&str; 5] = [
+    "KeyspaceMigration",
+    "RaftBackup",
+    "RaftBackupSchedule",
+    "RaftRecovery",
+    "RaftRestore",
+];
 /// The longest namespace, a DNS label (RFC 1123).
 const LABEL_LENGTH: usize = 63;
 
@@ -117,6 +125,11 @@ fn object(document: Value, namespace: &str) -> Result<Object, Vec<String>> {
             return Err(vec![format!(
                 "kind: is missing; write `kind: {}` or `kind: {}`",
                 KINDS[0], KINDS[1]
+            )]);
+        }
+        other if OPERATOR_KINDS.contains(&other) => {
+            return Err(vec![format!(
+                "kind: a {other} is not taken here; give it to the operator by `kubectl apply`"
             )]);
         }
         other if !KINDS.contains(&other) => {
@@ -319,6 +332,12 @@ mod tests {
             1 | a: [
               |    ^ unclosed bracket '['
               compare with manifests/samples/quickstart.yaml
+        "#]],
+        );
+        refused(
+            "{kind: KeyspaceMigration, metadata: {name: x}}",
+            &expect![[r#"
+            orders.yaml, document 1 (KeyspaceMigration x): kind: a KeyspaceMigration is not taken here; give it to the operator by `kubectl apply`
         "#]],
         );
         refused(
