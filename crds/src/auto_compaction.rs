@@ -1,4 +1,4 @@
-//! `spec.autoCompaction` of a `RaftCluster`.
+//! `spec.autoCompaction` of a `RaftCluster` or a `ShardLayout`.
 
 #![allow(
     unreachable_pub,

@@ -166,6 +166,17 @@ pub struct ShardLayoutSpec {
     #[x_kube(validation = Rule::new("self.matches('^([1-9][0-9]{0,3}m|[1-9][0-9]{0,2}h)$')")
         .message("spec.retention must be minutes or hours, such as 30m or 2h"))]
     pub retention: Option<String>,
+    /// Compacts the keyspace's history, for clients that do not. Not given: as in the cluster that it has moved out of, or as in
+    /// its present one. Where those do not compact, a delivery to Kamaji keeps 5m.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auto_compaction: Option<crate::AutoCompaction>,
+    /// Time between progress notifications for idle watches, such as 5s. It holds for new watch streams. Not given: as in the
+    /// cluster that the keyspace has moved out of, or as in its present one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 8))]
+    #[x_kube(validation = Rule::new("self.matches('^[1-9][0-9]{0,3}[sm]$')")
+        .message("spec.watchProgressNotifyInterval must be seconds or minutes, such as 5s or 10m"))]
+    pub watch_progress_notify_interval: Option<String>,
     /// How shards serve linearizable reads. Not given: as set through the admin API, else by ReadIndex.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reads: Option<Reads>,

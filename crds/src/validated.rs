@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use althing_admin::address::check_collector;
 use althing_admin::text::read_key;
+use althing_admin::{Compaction, HistoryPolicy};
 use k8s_openapi::api::core::v1::PodSpec;
 use kube::{Resource, ResourceExt};
 
@@ -15,7 +16,7 @@ use crate::pod_template::PodTemplate;
 use crate::quantity::{Bytes, check_resources};
 use crate::raft_cluster::{ImageOverride, IssuerRef, Limits, RaftCluster, Retention, Telemetry, Tls, TlsMode};
 use crate::rules;
-use crate::shard_layout::{DeletionPolicy, KeyspaceLimits, Partitioning, Reads, ShardLayout};
+use crate::shard_layout::{DeletionPolicy, KeyspaceLimits, Partitioning, Reads, ShardLayout, ShardLayoutSpec};
 use crate::status::ServedMembers;
 
 /// The number of members: odd up to 9, any from 11 on, or 0 while the cluster is stopped.
@@ -349,6 +350,8 @@ pub struct ValidatedLayout {
     pub quota: Option<Bytes>,
     /// The history that is kept after clients have compacted it; `None` for none.
     pub retention: Option<Duration>,
+    /// Its own compaction and progress notifications.
+    pub history: HistoryPolicy,
     /// How to answer linearizable reads; `None` to keep the present way.
     pub reads: Option<Reads>,
     /// What its clients may take.
@@ -372,7 +375,7 @@ impl TryFrom<&ShardLayout> for ValidatedLayout {
         if let Err(error) = &quota {
             note(&mut problems, "spec.quota", &error.to_string());
         }
-        let retention = spec.retention.as_deref().map(minutes_or_hours);
+        let retention = spec.retention.as_deref().map(time);
         let partitioning = partitioned(spec.partitioning.as_ref(), &mut problems);
         let limits = limited(spec.limits.as_ref(), &mut problems);
         if let Some(problem) = spec.service.as_ref().and_then(|service| service.metadata.problem()) {
@@ -396,6 +399,7 @@ impl TryFrom<&ShardLayout> for ValidatedLayout {
                     quota,
                     // The rule of the field lets nothing else pass.
                     retention: retention.flatten(),
+                    history: history_policy(spec),
                     reads: spec.reads.clone(),
                     limits,
                     deletion_policy: spec.deletion_policy,
@@ -412,13 +416,28 @@ impl TryFrom<&ShardLayout> for ValidatedLayout {
     }
 }
 
-/// Reads a time such as 30m or 2h.
-fn minutes_or_hours(text: &str) -> Option<Duration> {
-    let (number, seconds) = match text.strip_suffix('h') {
-        Some(hours) => (hours, 3600),
-        None => (text.strip_suffix('m')?, 60),
-    };
-    Some(Duration::from_secs(number.parse::<u64>().ok()? * seconds))
+/// A time such as `5s`, `30m` or `2h`.
+fn time(text: &str) -> Option<Duration> {
+    let mut units = [('s', 1), ('m', 60), ('h', 3600)].into_iter();
+    let (number, seconds) = units.find_map(|(unit, seconds)| Some((text.strip_suffix(unit)?, seconds)))?;
+    Some(Duration::from_secs(number.parse::<u64>().ok()?.checked_mul(seconds)?))
+}
+
+fn history_policy(spec: &ShardLayoutSpec) -> HistoryPolicy {
+    let millis = |text: &str| u64::try_from(time(text)?.as_millis()).ok();
+    let declared = spec.auto_compaction.as_ref().and_then(|own| match &own.retention {
+        Some(kept) => millis(kept).map(Compaction::Millis),
+        None => own.revisions.map(Compaction::Revisions),
+    });
+    // Kamaji turns kube-apiserver's compaction off.
+    let is_for_kamaji = spec
+        .deliver_to
+        .iter()
+        .any(|to| to.platform == Some(crate::HostingPlatform::Kamaji));
+    HistoryPolicy {
+        compaction: declared.or(is_for_kamaji.then_some(Compaction::Required)),
+        progress_interval_millis: spec.watch_progress_notify_interval.as_deref().and_then(millis),
+    }
 }
 
 fn limited(raw: Option<&KeyspaceLimits>, problems: &mut Vec<Problem>) -> Option<ValidatedLimits> {

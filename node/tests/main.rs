@@ -32,6 +32,7 @@ mod lost_quorum;
 mod lost_voters;
 mod many_tenants;
 mod memory_limit;
+mod moves;
 mod one;
 mod otlp;
 mod peers;

@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 
 use crate::retention::RetentionStatus;
 use crate::text::write_key;
-use crate::{KeyspaceAccess, ReadsRequest};
+use crate::{HistoryPolicy, KeyspaceAccess, ReadsRequest};
 
 /// The most shards per keyspace: each group costs memory on all its replicas, and the shard map must fit one message.
 pub const MAX_SHARDS: u32 = 1024;
@@ -136,6 +136,12 @@ pub struct KeyspaceRequest {
     /// Seconds of history that it [retains](crate::retention) after its clients have compacted it; absent: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention_seconds: Option<u64>,
+    /// Its own compaction and progress notifications; absent: as inherited, or the cluster's.
+    #[serde(default, skip_serializing_if = "HistoryPolicy::is_empty")]
+    pub history: HistoryPolicy,
+    /// Those that a move brings along; absent: unchanged. Each ends when `history` has its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherited_history: Option<HistoryPolicy>,
 }
 
 /// What the clients of a keyspace may take; each absent field is no limit. Beyond a limit, requests wait for a moment and
@@ -258,6 +264,12 @@ pub struct KeyspaceStatus {
     /// The history that it retains after its clients have compacted it; absent: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<RetentionStatus>,
+    /// Its own compaction and progress notifications; absent: the member's release knows only the cluster's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<HistoryPolicy>,
+    /// Those that a move has brought along; absent: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherited_history: Option<HistoryPolicy>,
     /// Its shards, ordered by range.
     pub shards: Vec<ShardInfo>,
     /// The group that allocates its revisions, if it has one.
@@ -285,6 +297,8 @@ impl KeyspaceStatus {
             loading: false,
             client_authorities: self.client_authorities.clone(),
             retention_seconds: self.retention.map(|retention| retention.seconds),
+            history: self.history.unwrap_or_default(),
+            inherited_history: self.inherited_history,
         }
     }
 
@@ -452,7 +466,7 @@ mod tests {
             client_authorities: Some("PEM".into()),
             access: None,
             retention_seconds: Some(7200),
-            max_shards: None,
+            ..KeyspaceRequest::default()
         };
         let json = json!({
             "shards": 4, "replicas": 3, "partitioning": {"hash": {"slots": 16384, "prefixSegments": 2}},

@@ -13,6 +13,7 @@ pub mod conditions;
 pub mod disruption;
 pub mod dns;
 pub mod history;
+mod history_policy;
 pub mod host_names;
 #[cfg(feature = "client")]
 pub mod http;
@@ -32,6 +33,7 @@ pub mod volume;
 pub mod withdrawal;
 
 pub use access::{ClusterClients, KeyspaceAccess};
+pub use history_policy::{Compaction, HistoryPolicy};
 pub use layout::{
     KeyspaceLimits, KeyspaceList, KeyspaceRequest, KeyspaceState, KeyspaceStatus, LabelsRequest, LayoutMember,
     LayoutStatus, MAX_SHARDS, MemberState, OperationKind, OperationStatus, Partitioning, RevisionSource, ShardInfo,

@@ -12,8 +12,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Most bytes of a batch's body. Clients send some hundred KiB; a single large value needs more.
-pub const BODY_BYTES_MAX: usize = 8 << 20;
+/// Most bytes of a batch's body. Clients send some hundred KiB; a single value may have the 10 MiB of the largest request.
+pub const BODY_BYTES_MAX: usize = 11 << 20;
 /// Most bytes of the users' body. Those of a keyspace take ten million, if their names are as long as they may be.
 pub const USERS_BYTES_MAX: usize = 16 << 20;
 /// Why keys that needed a login are refused, with the ways on.

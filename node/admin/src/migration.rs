@@ -20,8 +20,8 @@
 mod switch;
 
 pub use self::switch::{LoadEvidence, LoadOutcome, SwitchStep};
-use crate::KeyspaceRequest;
 use crate::tenants::{Order, TenantInfo};
+use crate::{HistoryPolicy, KeyspaceRequest};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -62,6 +62,20 @@ pub struct MigrationState {
     pub load: Option<IncomingLoad>,
     /// The orders of the name.
     pub orders: Vec<Order>,
+    /// Those of the member that answers; absent: its release does not tell them.
+    pub settings: Option<MemberSettings>,
+}
+
+/// What a member gives to all its tenants.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct MemberSettings {
+    /// Most bytes of a request.
+    pub max_request_bytes: u64,
+    /// Most operations of a transaction.
+    pub max_txn_ops: u64,
+    /// The defaults of its keyspaces.
+    pub history: HistoryPolicy,
 }
 
 /// A tenant that leaves a cluster, or has left it.

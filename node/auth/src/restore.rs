@@ -14,9 +14,9 @@ pub struct SavedUsers {
     /// Whether its clients had to log in.
     pub enabled: bool,
     /// The keyspace that gets them goes on after this auth revision. A token in the form of JWT counts for one revision, so this
-    /// must be one that the saved keyspace never had, also not later.
+    /// must be one that the saved keyspace never had, also not later, unless its logins are to go on.
     pub revision: u64,
-    /// All users by name. [`User::since`] does not count: no token of that time is valid any more.
+    /// All users by name. One whose [`User::since`] is 0 gets a new one, so that no earlier token is valid.
     pub users: BTreeMap<String, User>,
     /// All roles by name.
     pub roles: BTreeMap<String, Role>,
@@ -51,7 +51,10 @@ impl AuthState {
         let since = self.revision + 1;
         for (name, user) in &saved.users {
             let restored = || {
-                let mut user = User { since, ..user.clone() };
+                let mut user = user.clone();
+                if user.since == 0 {
+                    user.since = since;
+                }
                 // Otherwise the user would get a role of this name when a client adds one.
                 user.roles.retain(|role| role == ROOT || saved.roles.contains_key(role));
                 user

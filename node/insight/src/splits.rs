@@ -193,6 +193,8 @@ mod tests {
                 access: None,
                 sequencer: None,
                 retention: None,
+                history: None,
+                inherited_history: None,
                 shards,
                 message: String::new(),
             }],

@@ -1,6 +1,7 @@
 //! Keyspaces, drains, labels and operations: wishes about the shard map, and how it is.
 
 pub(super) mod access;
+pub(super) mod history_policy;
 
 use super::Context;
 use super::access::Viewer;
@@ -237,6 +238,8 @@ pub(super) fn spec(request: KeyspaceRequest) -> Result<KeyspaceSpec, ApiError> {
         client_authorities: request.client_authorities,
         access: request.access.map(access::recorded),
         retention_seconds: request.retention_seconds,
+        history: history_policy::recorded(request.history)?,
+        inherited_history: request.inherited_history.map(history_policy::recorded).transpose()?,
     })
 }
 

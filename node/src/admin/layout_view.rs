@@ -1,5 +1,6 @@
 //! The shard map and what is seen of its groups, as the contract shows them.
 
+use super::layout::history_policy;
 use super::reads::asked_reads;
 use super::retention;
 use crate::storage::groups::Groups;
@@ -257,6 +258,9 @@ impl View<'_> {
             client_authorities: record.client_authorities.clone(),
             access: record.access.as_ref().map(super::layout::access::shown),
             retention,
+            history: Some(history_policy::shown(record.history.declared)),
+            inherited_history: Some(history_policy::shown(record.history.inherited))
+                .filter(|policy| !policy.is_empty()),
             shards,
             sequencer,
             message: self.message(id),

@@ -2,14 +2,15 @@
 
 use super::Context;
 use super::error::{ApiError, refuse};
-use super::layout::{check_leads, spec};
+use super::layout::{check_leads, history_policy, spec};
 use super::staging::swap::check_quota;
 use super::tenant_upkeep::IDLE_AFTER;
 use super::tenants::{info, order};
 use crate::clock::wall_seconds;
 use althing_admin::migration::{
-    DEPARTURE_PATH, Departure, DepartureAction, DeparturePhase, IncomingLoad, MigrationProgress, MigrationState,
-    PREPARATION_PATH, PROGRESS_PATH, PreparationAction, STATE_PATH, SWITCH_PATH, SWITCH_SECONDS, SwitchRequest,
+    DEPARTURE_PATH, Departure, DepartureAction, DeparturePhase, IncomingLoad, MemberSettings, MigrationProgress,
+    MigrationState, PREPARATION_PATH, PROGRESS_PATH, PreparationAction, STATE_PATH, SWITCH_PATH, SWITCH_SECONDS,
+    SwitchRequest,
 };
 use althing_admin::{Problem, ProblemReason};
 use althing_raft::ids::Now;
@@ -69,6 +70,11 @@ pub(super) fn departure(record: DepartureRecord) -> Departure {
 fn respond(context: &Context, map: TenantMap<'_>, rows: &TenantRows, name: &str) -> StateResponse {
     let mut state = MigrationState {
         cluster: format!("{:016x}", context.cluster()),
+        settings: Some(MemberSettings {
+            max_request_bytes: context.member.limits.max_request_bytes as u64,
+            max_txn_ops: context.member.limits.max_txn_ops as u64,
+            history: history_policy::of_member(&context.member),
+        }),
         ..MigrationState::default()
     };
     if let Some((id, _)) = map.state().keyspace(name) {

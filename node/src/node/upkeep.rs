@@ -81,8 +81,7 @@ pub(super) fn spawn(
     tasks.spawn(Arc::clone(&layer.cross_shard).sweep());
     tasks.spawn(Arc::clone(&layer.cross_shard).watch_locks());
     tasks.spawn(Arc::clone(&layer.lessors).run());
-    if let Some(retention) = setup.config.auto_compaction {
-        tasks.spawn(Arc::clone(&member.takeover).then(AutoCompactor::new(layer, retention).run()));
-    }
+    let compactor = AutoCompactor::new(layer, member.auto_compaction);
+    tasks.spawn(Arc::clone(&member.takeover).then(compactor.run()));
     tasks
 }

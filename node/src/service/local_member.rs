@@ -19,12 +19,14 @@ use crate::setup::Setup;
 use crate::storage::groups::Groups;
 use crate::storage::volume_status::VolumeStatus;
 use crate::transport::Transport;
+use althing_api::Limits;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_routing::health::MemberHealth;
 use althing_routing::keyspace::LoggedTerms;
 use althing_routing::limits::tenants::Tenants;
 use althing_routing::replicas::group_status::GroupStatus;
 use althing_routing::replicas::member_info::MemberInfo;
+use althing_shard::auto_compaction::Retention;
 use althing_shard::lessor::shortest_ttl;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
@@ -63,8 +65,12 @@ pub(crate) struct LocalMember {
     pub(crate) founds_alone: bool,
     /// What the settings give the default keyspace; the shard map has it a moment after the first start.
     pub(crate) quota_bytes: Option<u64>,
-    /// How often idle watches hear how far they are.
+    /// How often idle watches hear how far they are, unless their keyspace has a policy.
     pub(crate) progress_interval: Duration,
+    /// The history that such a keyspace keeps.
+    pub(crate) auto_compaction: Option<Retention>,
+    /// Those of requests.
+    pub(crate) limits: Limits,
     /// Shortest time to live of a lease, in seconds.
     pub(crate) lease_ttl_min: i64,
     /// How the URLs of peers begin.
@@ -186,6 +192,8 @@ impl LocalMember {
                 .as_ref()
                 .is_some_and(|initial| initial.members.len() == 1),
             progress_interval: setup.config.watch_progress_notify_interval,
+            auto_compaction: setup.config.auto_compaction,
+            limits: setup.config.limits,
             lease_ttl_min: shortest_ttl(setup.config.election_timeout),
             quota_bytes: setup.config.quota_bytes,
             peer_scheme: setup.config.tls.peer_scheme(),

@@ -89,6 +89,8 @@ pub(crate) fn spec_of(record: &KeyspaceRecord) -> KeyspaceSpec {
         client_authorities: record.client_authorities.clone(),
         access: None,
         retention_seconds: record.retained.as_ref().map(|past| past.seconds),
+        history: record.history.declared,
+        inherited_history: None,
     }
 }
 

@@ -7,6 +7,7 @@ mod from_cluster;
 mod from_etcd;
 mod import;
 mod resolution;
+mod settings;
 
 use std::cell::{Cell, OnceCell};
 use std::time::Duration;

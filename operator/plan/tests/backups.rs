@@ -39,6 +39,8 @@ pub(crate) fn keyspace(name: &str) -> KeyspaceStatus {
         access: None,
         sequencer: None,
         retention: None,
+        history: None,
+        inherited_history: None,
         shards: vec![],
         message: String::new(),
     }

@@ -738,6 +738,49 @@ fn a_layout_without_the_keyspace_shows_nothing_of_it() {
     assert_eq!(unseen.table, None, "what was known stays");
 }
 
+#[test]
+fn a_layout_declares_its_own_compaction_or_that_kamaji_needs_one_to_members_that_know_that() {
+    use althing_admin::{Compaction, HistoryPolicy};
+    let kamaji = json!([{"namespace": "shop", "secretName": "datastore", "platform": "Kamaji"}]);
+    for (spec, compaction, progress_interval_millis) in [
+        (json!({"watchProgressNotifyInterval": "5s"}), None, Some(5_000)),
+        (
+            json!({"autoCompaction": {"revisions": 9}}),
+            Some(Compaction::Revisions(9)),
+            None,
+        ),
+        (
+            json!({"service": {}, "deliverTo": kamaji}),
+            Some(Compaction::Required),
+            None,
+        ),
+        (
+            json!({"service": {}, "deliverTo": kamaji, "autoCompaction": {"retention": "2m"}}),
+            Some(Compaction::Millis(120_000)),
+            None,
+        ),
+    ] {
+        let declared = HistoryPolicy {
+            compaction,
+            progress_interval_millis,
+        };
+        let desired = layout(spec);
+        let asked = request(&desired);
+        assert_eq!((asked.history, asked.inherited_history), (declared, None));
+        for (history, steps) in [(None, 0), (Some(declared), 0), (Some(HistoryPolicy::default()), 1)] {
+            let present = KeyspaceStatus {
+                history,
+                ..keyspace(1, vec![shard(3, "", "")])
+            };
+            assert_eq!(
+                plan(&desired, &seen(vec![present], vec![])).steps.len(),
+                steps,
+                "{history:?}"
+            );
+        }
+    }
+}
+
 /// Two shards, of which at least one is wanted.
 fn floating(max_shards: Option<u32>, operations: Vec<OperationStatus>) -> LayoutObserved {
     let present = KeyspaceStatus {

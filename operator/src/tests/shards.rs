@@ -278,6 +278,8 @@ impl Group {
             client_authorities: keyspace.request.client_authorities.clone(),
             access: keyspace.request.access.clone(),
             sequencer: None,
+            history: Some(keyspace.request.history),
+            inherited_history: keyspace.request.inherited_history,
             retention: keyspace.request.retention_seconds.map(|seconds| RetentionStatus {
                 seconds,
                 ..RetentionStatus::default()

@@ -265,6 +265,8 @@ impl Group {
             client_authorities: None,
             access: None,
             retention: None,
+            history: None,
+            inherited_history: None,
             shards: vec![shard],
             sequencer: None,
             message: String::new(),

@@ -27,6 +27,8 @@ pub mod metadata {
     pub const PART: &str = "althing-part";
     /// The [`PART`] with the users and roles.
     pub const USERS: &str = "users";
+    /// Beside [`USERS`] and a [`PLATFORM_TOKEN`]: also what keeps the keyspace's tokens valid. Only for a move; never to be stored.
+    pub const WITH_LOGINS: &str = "althing-with-logins";
     /// Which history a range or a watch may read.
     pub const HISTORY: &str = "althing-history";
     /// The [`HISTORY`] that also has what clients have compacted and the keyspace retains.

@@ -176,20 +176,27 @@ impl pb::maintenance_server::Maintenance for MaintenanceService {
 
     async fn snapshot(&self, request: Request<pb::SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
         let (end, wants_users) = (closed(&request), snapshot::wants_users(request.metadata()));
-        let record = calls::snapshot(&self.gate, &request).about(if wants_users { "users" } else { "keys and users" });
         let is_platform = request.extensions().get::<PlatformRequest>().is_some();
+        // Not for the tenant's root alone, who could then make tokens after its password has changed.
+        let with_logins =
+            wants_users && is_platform && request.metadata().contains_key(crate::pb::metadata::WITH_LOGINS);
+        let record = calls::snapshot(&self.gate, &request).about(match (wants_users, with_logins) {
+            (true, true) => "users and logins",
+            (true, false) => "users",
+            (false, _) => "keys and users",
+        });
         let keyspace = self.gate.admit_to_snapshot(&request);
         let begin = async {
             let keyspace = keyspace?;
             if wants_users {
-                return snapshot::users_alone(&*keyspace).await;
+                return snapshot::users_alone(&*keyspace, with_logins).await;
             }
             check(&*keyspace, Asked::Administer).await?;
             Ok(Response::new(until(snapshot::answers(keyspace), end)))
         };
         let begun = begin.await;
         // A continuous backup reads the users of each tenant every few seconds. The log has the issue of its token.
-        if wants_users && is_platform && begun.is_ok() {
+        if wants_users && is_platform && !with_logins && begun.is_ok() {
             record.discard();
         } else {
             record.end_as(&begun);

@@ -359,13 +359,20 @@ pub(super) fn wants_users(metadata: &MetadataMap) -> bool {
 }
 
 /// The answer to a client that asks for the users alone: a file without keys.
-pub(super) async fn users_alone(keyspace: &dyn Keyspace) -> Result<Response<Answers<pb::SnapshotResponse>>, Status> {
+pub(super) async fn users_alone(
+    keyspace: &dyn Keyspace,
+    with_logins: bool,
+) -> Result<Response<Answers<pb::SnapshotResponse>>, Status> {
     let users = keyspace.users_for(Asked::Administer).await;
     let users = users.map_err(|error| status_of(&error))?;
     let answer = pb::SnapshotResponse {
         header: Some(render::header(keyspace.header())),
         remaining_bytes: 0,
-        blob: users::file(&users),
+        blob: if with_logins {
+            users::file_with_logins(&users)
+        } else {
+            users::file(&users)
+        },
         version: DATA_VERSION.to_owned(),
     };
     let mut response = Response::new(stream::iter([Ok(answer)]).boxed());

@@ -18,7 +18,7 @@ use althing_proto::etcdserverpb::{
     AuthStatusRequest, AuthUserListRequest, LeaseLeasesRequest, RangeRequest, RangeResponse, SnapshotRequest,
     StatusRequest,
 };
-use althing_proto::metadata::{KEYSPACE_ID, LOST_KEY, MOVED_IN, PART, TENANT, USERS};
+use althing_proto::metadata::{KEYSPACE_ID, LOST_KEY, MOVED_IN, PART, TENANT, USERS, WITH_LOGINS};
 use althing_proto::mvccpb::KeyValue;
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
@@ -278,11 +278,16 @@ impl EtcdSource {
     }
 
     /// Asks for the users as Althing gives them; `None`: the server is an etcd.
-    async fn given_users(&self) -> Result<Option<Users>, Status> {
+    async fn given_users(&self, with_logins: bool) -> Result<Option<Users>, Status> {
         let call = || async {
             let mut request = self.calls.request(SnapshotRequest {});
             let part = AsciiMetadataValue::from_static(USERS);
             request.metadata_mut().insert(PART, part);
+            if with_logins {
+                request
+                    .metadata_mut()
+                    .insert(WITH_LOGINS, AsciiMetadataValue::from_static("true"));
+            }
             let client = MaintenanceClient::new(self.calls.channel());
             let answer = client.max_decoding_message_size(usize::MAX).snapshot(request).await?;
             if answer.metadata().get(PART).is_none() {
@@ -548,7 +553,7 @@ impl Source for EtcdSource {
         }
         let read = async {
             if !self.lacks_parts.load(Ordering::Relaxed) {
-                let given = self.given_users().await?;
+                let given = self.given_users(false).await?;
                 if given.is_some() {
                     return Ok(given);
                 }
@@ -561,6 +566,12 @@ impl Source for EtcdSource {
             Err(status) if status.code() == Code::PermissionDenied => Ok(None),
             read => read.map_err(|status| self.calls.failed(&status)),
         }
+    }
+
+    async fn users_with_logins(&self) -> Result<Option<Users>, BackupError> {
+        self.given_users(true)
+            .await
+            .map_err(|status| self.calls.failed(&status))
     }
 
     async fn login_need(&self) -> Result<LoginNeed, BackupError> {

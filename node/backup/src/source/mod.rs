@@ -67,6 +67,11 @@ pub trait Source: Send + Sync {
     /// passwords but in a snapshot of everything, and Althing only to a user with the role root.
     async fn users(&self) -> Result<Option<Users>, BackupError>;
 
+    /// As [`Source::users`], with the secret that keeps their tokens valid if it gives that. Only for a move; never to be stored.
+    async fn users_with_logins(&self) -> Result<Option<Users>, BackupError> {
+        self.users().await
+    }
+
     /// Whether its clients have to log in now.
     async fn login_need(&self) -> Result<LoginNeed, BackupError> {
         Ok(LoginNeed::of(self.users().await?.as_ref()))

@@ -52,6 +52,25 @@ fn with_backlog(mut all: Changes, stream: &mut dyn ChangeStream) -> Result<Chang
     Ok(all)
 }
 
+fn check_values(batch: &LoadBatch, bytes_max: u64) -> Result<(), BackupError> {
+    for change in &batch.changes {
+        if let Change::Put(row) = change
+            && let bytes = (row.key.len() + row.value.len()) as u64
+            && bytes > bytes_max
+        {
+            return Err(BackupError::Unfit {
+                from: format!("the key \"{}\"", row.key.escape_ascii()),
+                why: format!(
+                    "it has {bytes} bytes with its value, and the target takes requests of {bytes_max}\n  \
+                     raise spec.limits.maxRequestBytes of its RaftCluster, or its members' --max-request-bytes, \
+                     to what the etcd has, up to 10 MiB. Otherwise split or delete the key"
+                ),
+            });
+        }
+    }
+    Ok(())
+}
+
 /// Is told where an import could go on.
 pub type Note<'a> = &'a (dyn Fn(&ImportPosition) + Send + Sync);
 
@@ -93,6 +112,8 @@ pub struct Import<'a> {
     leases: CopiedLeases,
     /// Whether a later run may go on with this load.
     is_resumable: bool,
+    /// Most bytes of a key with its value.
+    value_bytes_max: u64,
     progress: Progress,
     /// The revision of the next compaction, and the bytes that were loaded up to it.
     compaction: Option<(i64, u64)>,
@@ -141,6 +162,7 @@ impl<'a> Import<'a> {
             changes,
             leases: CopiedLeases::new(source.is_shared(), earlier.0),
             is_resumable: true,
+            value_bytes_max: u64::MAX,
             progress: Progress::default(),
             compaction: None,
             fingerprint: None,
@@ -153,6 +175,11 @@ impl<'a> Import<'a> {
     /// Keeps this fingerprint up to date, to be noted with each [`ImportPosition`].
     pub fn keep_fingerprint(&mut self, fingerprint: &'a Mutex<Option<SourceFingerprint>>) {
         self.fingerprint = Some(fingerprint);
+    }
+
+    /// Has it fail at a key that no client could write again: with its value, it exceeds the target's limit for a request.
+    pub fn limit_values(&mut self, bytes: u64) {
+        self.value_bytes_max = bytes;
     }
 
     /// Loads all keys.
@@ -296,15 +323,19 @@ impl<'a> Import<'a> {
         self.finish_at(None).await
     }
 
-    /// Loads the users of a frozen keyspace of Althing. Before its switch is prepared: from then on a person may swap the copy in.
+    /// Loads the users and logins of a frozen keyspace of Althing. Before its switch is prepared: from then on a person may swap the copy in.
     ///
     /// # Errors
     /// If the source does not give them, or the target refuses.
     pub async fn move_users(&self) -> Result<Clients, BackupError> {
-        let users = self.source.users().await?.ok_or_else(|| BackupError::Read {
-            from: "the source".to_owned(),
-            why: "it does not give its users".to_owned(),
-        })?;
+        let users = self
+            .source
+            .users_with_logins()
+            .await?
+            .ok_or_else(|| BackupError::Read {
+                from: "the source".to_owned(),
+                why: "it does not give its users".to_owned(),
+            })?;
         load_users(self.target, Some(&users)).await
     }
 
@@ -383,6 +414,7 @@ impl<'a> Import<'a> {
     }
 
     async fn load(&mut self, batch: LoadBatch) -> Result<(), BackupError> {
+        check_values(&batch, self.value_bytes_max)?;
         if let Some((fingerprint, newest)) = self
             .fingerprint
             .zip(batch.changes.iter().max_by_key(|change| change.revision()))

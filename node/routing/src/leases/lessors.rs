@@ -21,7 +21,7 @@ use althing_store::ops::{Command, LeaseId, LeaseOp, LessorId, OpError, Txn};
 use althing_store::{CommandResult, KeyspaceError, Mvcc, StateStore};
 use futures::channel::oneshot;
 use parking_lot::{Mutex, MutexGuard};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -99,6 +99,8 @@ pub struct Lessors<P> {
     clock: Mutex<LeaseClock>,
     tasks: Mutex<BTreeMap<GroupId, TaskQueue<LessorInput>>>,
     grants: Grants,
+    /// Homes that were seen closed, and whose lessors have not seen them open since.
+    closed: Mutex<BTreeSet<GroupId>>,
 }
 
 /// How many leases are being granted at each home. The state machines do not have them yet.
@@ -326,6 +328,7 @@ impl<P: Platform> Lessors<P> {
             clock: Mutex::default(),
             tasks: Mutex::default(),
             grants: Grants::default(),
+            closed: Mutex::default(),
         }
     }
 
@@ -341,10 +344,29 @@ impl<P: Platform> Lessors<P> {
             }
             looked = time;
             self.tasks.lock().retain(|home, _| self.local.has(*home));
+            self.note_closed_homes();
             for home in self.homes() {
                 // If the queue is full, the lessor has begun.
                 self.inputs(home).try_push(LessorInput::Look, REQUESTS_MAX);
             }
+        }
+    }
+
+    /// A lessor may sleep through all the time for which its keyspace is closed.
+    fn note_closed_homes(&self) {
+        let mut homes = Vec::from_iter(self.tasks.lock().keys().copied());
+        homes.retain(|home| self.local.store(*home).is_ok_and(|store| store.is_closed()));
+        let mut closed = self.closed.lock();
+        closed.retain(|home| self.local.has(*home));
+        closed.extend(homes);
+    }
+
+    /// Renews all leases if their keyspace has opened again, as when a deletion is undone.
+    fn renew_if_reopened(&self, home: GroupId, store: &Store<P>, lessor: &mut Lessor) {
+        if store.is_closed() {
+            self.closed.lock().insert(home);
+        } else if self.closed.lock().remove(&home) {
+            lessor.renew_all(self.time());
         }
     }
 
@@ -547,6 +569,7 @@ impl<P: Platform> Lessors<P> {
             inputs: Arc::clone(inputs),
         };
         let store: &Store<P> = &shared;
+        self.renew_if_reopened(home, store, &mut running.core);
         let (mut looked, mut list) = (0, None);
         for input in batch {
             if let LessorInput::Ask(question, _) = &input {
@@ -566,9 +589,12 @@ impl<P: Platform> Lessors<P> {
                 return None;
             }
         }
+        // In this order, so that none expires if the keyspace opens just now.
+        let is_sealed = store.sealed().is_some();
+        self.renew_if_reopened(home, store, &mut running.core);
         let time = self.time();
         // On a full volume reads would wait behind them. Clients' deletions are refused then, as by a sealed shard.
-        let expires = running.core.next_due(time) > time || (!self.platform.out_of_space() && store.sealed().is_none());
+        let expires = running.core.next_due(time) > time || (!self.platform.out_of_space() && !is_sealed);
         if expires {
             for lease in running.core.due(time, store) {
                 post.begin(LeaseWork::Expire {

@@ -10,11 +10,32 @@ use althing_store::KeyspaceError;
 use althing_store::ops::{Command, OpError, Revision, RevisionSource};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// Longest time until a keyspace's new policy is noticed.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// Compacts the keyspaces of a member.
 pub struct AutoCompactor<P> {
     layer: Arc<RequestLayer<P>>,
+    /// For keyspaces without a policy of their own.
+    default: Option<Retention>,
+}
+
+/// A keyspace that this member compacts.
+struct LedKeyspace {
+    /// Of its first shard.
+    term: Term,
     retention: Retention,
+    table: Arc<RouteTable>,
+}
+
+/// What is known of it, while its term and its retention last.
+struct CompactedKeyspace {
+    began_with: (Term, Retention),
+    compaction: AutoCompaction,
+    /// The pauses since the last look.
+    waited: Duration,
 }
 
 fn first_shard(table: &RouteTable) -> Option<GroupId> {
@@ -24,46 +45,62 @@ fn first_shard(table: &RouteTable) -> Option<GroupId> {
 impl<P: Platform> AutoCompactor<P> {
     /// The compactor of a member.
     #[must_use]
-    pub fn new(layer: &Arc<RequestLayer<P>>, retention: Retention) -> Self {
+    pub fn new(layer: &Arc<RequestLayer<P>>, default: Option<Retention>) -> Self {
         let layer = Arc::clone(layer);
-        Self { layer, retention }
+        Self { layer, default }
     }
 
     /// Runs until the task is aborted. A new leader begins anew, as in etcd: it does not know which revision was present
     /// before.
     pub async fn run(self) {
         let platform = &self.layer.platform;
-        let mut compactions: BTreeMap<KeyspaceId, (Term, AutoCompaction)> = BTreeMap::new();
+        let mut compacted: BTreeMap<KeyspaceId, CompactedKeyspace> = BTreeMap::new();
         loop {
-            platform.sleep(self.retention.look_interval()).await;
+            let retentions = compacted.values().map(|known| known.began_with.1).chain(self.default);
+            let pause = retentions.map(Retention::look_interval).fold(PAUSE_MAX, Duration::min);
+            platform.sleep(pause).await;
             let led = self.led();
-            let still = |keyspace: &KeyspaceId, term: Term| led.get(keyspace).is_some_and(|(now, _)| *now == term);
-            compactions.retain(|keyspace, (term, _)| still(keyspace, *term));
+            compacted.retain(|keyspace, known| {
+                let now = led.get(keyspace);
+                now.is_some_and(|now| (now.term, now.retention) == known.began_with)
+            });
             // One after the other: compactions have time.
-            for (keyspace, (term, table)) in &led {
-                let Some(present) = self.present(table).await else {
+            for (keyspace, now) in &led {
+                let known = compacted.entry(*keyspace).or_insert_with(|| CompactedKeyspace {
+                    began_with: (now.term, now.retention),
+                    compaction: AutoCompaction::new(now.retention),
+                    waited: Duration::ZERO,
+                });
+                known.waited += pause;
+                if known.waited < now.retention.look_interval() {
+                    continue;
+                }
+                known.waited = Duration::ZERO;
+                let Some(present) = self.present(&now.table).await else {
                     continue;
                 };
-                let (_, compaction) = compactions
-                    .entry(*keyspace)
-                    .or_insert_with(|| (*term, AutoCompaction::new(self.retention)));
-                let Some(revision) = compaction.look(platform.now(), present) else {
+                let Some(revision) = known.compaction.look(platform.now(), present) else {
                     continue;
                 };
                 if self.compact(*keyspace, revision).await {
-                    compaction.compacted(platform.now(), revision);
+                    known.compaction.compacted(platform.now(), revision);
                 }
             }
         }
     }
 
-    /// The keyspaces whose first shard this member leads, with its term.
-    fn led(&self) -> BTreeMap<KeyspaceId, (Term, Arc<RouteTable>)> {
+    /// The keyspaces that are to be compacted, and whose first shard this member leads.
+    fn led(&self) -> BTreeMap<KeyspaceId, LedKeyspace> {
         let shard_map = self.layer.shard_maps.current();
         let serving = shard_map.tables().filter(|(_, table)| !table.loading && !table.frozen);
         let led = serving.filter_map(|(keyspace, table)| {
-            let term = self.layer.local.led_term(first_shard(table)?).ok()?;
-            Some((keyspace, (term, Arc::clone(table))))
+            let history = shard_map.state.keyspaces.get(&keyspace)?.history;
+            let led = LedKeyspace {
+                retention: history.retention(self.default)?,
+                term: self.layer.local.led_term(first_shard(table)?).ok()?,
+                table: Arc::clone(table),
+            };
+            Some((keyspace, led))
         });
         led.collect()
     }

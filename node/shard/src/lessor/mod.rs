@@ -2,7 +2,7 @@
 //!
 //! Contract: only the leader of the leases' home has a [`Lessor`], from the moment when its state machine has applied
 //! `LeaseOp::TakeOver`. A lease lives at least its time to live after the grant, after each renewal, and after a lessor
-//! took over. [`Lessor::due`] names it a [`margin`] later, or when fewer revocations are under way, and again if the
+//! took over or its keyspace opened again. [`Lessor::due`] names it a [`margin`] later, or when fewer revocations are under way, and again if the
 //! revocation fails. An expired lease cannot be renewed any more, because it may be gone at any moment.
 //!
 //! A new lessor does not look at all leases. Those that no client has renewed since expire in the order of their times
@@ -111,7 +111,7 @@ struct Known {
 /// The lessor of one keyspace.
 #[derive(Clone, Debug)]
 pub struct Lessor {
-    /// When it took over. Every lease that it does not know has its whole time from then.
+    /// When it took over, or renewed all. Every lease that it does not know has its whole time from then.
     since: Now,
     /// The last lease that has come in the order of times to live. Up to here this lessor knows all leases.
     passed: Option<(i64, LeaseId)>,
@@ -145,6 +145,13 @@ impl Lessor {
             revocations: Revocations::default(),
             granting: BTreeSet::new(),
         }
+    }
+
+    /// Gives each lease that has not expired its whole time from now, as a new lessor would: its clients could not renew it.
+    pub fn renew_all(&mut self, time: Now) {
+        (self.since, self.passed, self.next) = (time, None, Some(time));
+        self.known.retain(|_, known| known.expired);
+        self.turns.retain(|(_, lease)| self.known.contains_key(lease));
     }
 
     /// Begins to grant a lease. To be called before the grant is proposed: the state machine may have the lease before

@@ -41,6 +41,17 @@ fn at(millis: u64) -> Now {
     Now(millis * 1_000_000)
 }
 
+#[test]
+fn all_leases_have_their_whole_time_again_after_their_keyspace_was_closed() {
+    let (model, mut lessor) = (leases(2, 12), Lessor::new(at(0)));
+    let renewed = *model.ttls.keys().next().unwrap();
+    lessor.renew(at(1_000), renewed, 12);
+    assert_eq!(lessor.due(at(2_000), &model), []);
+    lessor.renew_all(at(30_000));
+    assert_eq!(lessor.due(at(42_000), &model), []);
+    assert_eq!(lessor.due(at(43_000), &model).len(), 2);
+}
+
 /// So many leases, all with the same time to live.
 fn leases(count: i64, ttl: i64) -> Model {
     Model {

@@ -8,12 +8,14 @@
 //! IO.
 
 mod access;
+mod history_policy;
 mod operation;
 mod records;
 mod retained;
 mod route;
 
 pub use access::{ClusterClients, KeyspaceAccess};
+pub use history_policy::{Compaction, HistoryPolicy, KeyspaceHistory};
 pub use operation::{MergePhase, Operation, SequencePhase, Work};
 pub(crate) use records::EVACUATE_LABEL;
 pub use records::{

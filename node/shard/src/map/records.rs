@@ -1,6 +1,6 @@
 //! The records of members, keyspaces and shards in the meta group.
 
-use crate::map::{KeyspaceAccess, RetainedHistory};
+use crate::map::{KeyspaceAccess, KeyspaceHistory, RetainedHistory};
 use crate::meta::rows;
 use crate::tenancy::KeyspaceLimits;
 use althing_raft::ids::{GroupId, MemberId};
@@ -156,6 +156,9 @@ pub struct KeyspaceRecord {
     /// The history that it retains after its clients have compacted it; `None`: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retained: Option<RetainedHistory>,
+    /// Its compaction and progress notifications.
+    #[serde(default, skip_serializing_if = "KeyspaceHistory::is_empty")]
+    pub history: KeyspaceHistory,
     /// Whether it serves.
     pub state: KeyspaceState,
 }

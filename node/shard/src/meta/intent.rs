@@ -2,8 +2,8 @@
 //! rest.
 
 use crate::map::{
-    KeyspaceAccess, KeyspaceId, KeyspaceRecord, KeyspaceState, MemberRecord, MemberState, MergePhase, Operation,
-    OperationId, RetainedHistory, SequencePhase, ShardBounds, ShardRecord, Work,
+    HistoryPolicy, KeyspaceAccess, KeyspaceHistory, KeyspaceId, KeyspaceRecord, KeyspaceState, MemberRecord,
+    MemberState, MergePhase, Operation, OperationId, RetainedHistory, SequencePhase, ShardBounds, ShardRecord, Work,
 };
 use crate::meta::{Counters, MetaChange, MetaError, MetaState};
 use crate::tenancy::KeyspaceLimits;
@@ -73,6 +73,10 @@ pub struct KeyspaceSpec {
     pub access: Option<KeyspaceAccess>,
     /// Seconds of history that it retains after its clients have compacted it; `None`: none.
     pub retention_seconds: Option<u64>,
+    /// Its own compaction and progress notifications.
+    pub history: HistoryPolicy,
+    /// Those that a move brings along; `None`: unchanged.
+    pub inherited_history: Option<HistoryPolicy>,
 }
 
 fn change_keyspace(
@@ -268,6 +272,7 @@ impl MetaState {
             client_authorities: None,
             access: None,
             retained: None,
+            history: KeyspaceHistory::default(),
             state: KeyspaceState::Active,
         };
         let shard = ShardRecord {
@@ -309,6 +314,9 @@ impl MetaState {
         split_keys.sort();
         split_keys.dedup();
         let (min, max) = (spec.shards, spec.max_shards.unwrap_or(spec.shards));
+        let inherited = spec
+            .inherited_history
+            .or(present.map(|(_, record)| record.history.inherited));
         let wanted = KeyspaceRecord {
             name: name.to_owned(),
             partitioning,
@@ -334,6 +342,7 @@ impl MetaState {
                     ..past.unwrap_or_default()
                 }
             }),
+            history: KeyspaceHistory::new(spec.history, inherited.unwrap_or_default()),
             state: present.map_or(KeyspaceState::Creating, |(_, record)| record.state),
         };
         match present {

@@ -112,7 +112,7 @@ impl Simulation {
                     let retention = self.world.borrow().scenario.retention;
                     if let Some(kept) = retention.map(Retention::Time) {
                         self.tasks
-                            .spawn(Some(machine), AutoCompactor::new(&shell.layer, kept).run());
+                            .spawn(Some(machine), AutoCompactor::new(&shell.layer, Some(kept)).run());
                     }
                 }
             }

@@ -169,8 +169,7 @@ fn draw_spec(rng: &mut Rng, world: &World, members: usize, hashed: bool, state: 
         loading: false,
         client_authorities: None,
         access: None,
-        retention_seconds: None,
-        max_shards: None,
+        ..KeyspaceSpec::default()
     }
 }
 

@@ -75,9 +75,13 @@ fn with_jitter(interval: Duration) -> Duration {
 
 impl Watch for RoutedKeyspace {
     fn watch(&self) -> Box<dyn WatchStream> {
-        let session = self.router.watch();
+        let (session, map) = (self.router.watch(), self.layer.shard_maps.current());
+        let history = map.state.keyspaces.get(&self.id).map(|record| record.history);
+        let interval = history
+            .unwrap_or_default()
+            .progress_interval(self.member.progress_interval);
         Box::new(Watches {
-            session: session.with_progress_interval(with_jitter(self.member.progress_interval)),
+            session: session.with_progress_interval(with_jitter(interval)),
             member: Arc::clone(&self.member),
             first_shard: self.first(),
         })

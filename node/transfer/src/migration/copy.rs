@@ -137,6 +137,12 @@ impl Migration<'_> {
                 .await
                 .map_err(begin_again)?;
             work.keep_fingerprint(fingerprint);
+            // Two clusters have compared their limits. An etcd does not tell its own.
+            if examination.is_some()
+                && let Some(settings) = self.target.migration().await?.settings
+            {
+                work.limit_values(settings.max_request_bytes);
+            }
             if notes.is_none() {
                 work.forgo_resumption();
             }

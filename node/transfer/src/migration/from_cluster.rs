@@ -17,6 +17,7 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use super::copy::{CopyPlan, ReadyCopy};
+use super::settings::SettingsChange;
 use super::{Migration, SwitchNote, of_other_source, report};
 use crate::endpoints::Endpoints;
 use crate::error::TransferError;
@@ -141,12 +142,17 @@ pub(super) fn check_settled(
 }
 
 /// The tenant's settings at the member that has answered last, which is the leader.
-async fn layout(source: &AdminTarget, port: Option<u16>) -> Result<KeyspaceRequest, TransferError> {
-    let present = source
+async fn layout(
+    source: &AdminTarget,
+    port: Option<u16>,
+    change: &SettingsChange,
+) -> Result<KeyspaceRequest, TransferError> {
+    let mut present = source
         .status()
         .await?
         .map(|keyspace| keyspace.settings())
         .ok_or_else(|| TransferError::new("the source has dropped the keyspace"))?;
+    change.carry(&mut present);
     Ok(KeyspaceRequest {
         port: port.or(present.port),
         ..present
@@ -225,16 +231,29 @@ impl Migration<'_> {
                 "the source's client and admin endpoints lead to different keyspaces",
             ));
         }
-        let (mut request, mut first) = (StageRequest::default(), layout(&admin, self.request.port).await?);
+        let change = SettingsChange::check(there.settings, here.settings)?;
+        let (mut request, mut first) = (
+            StageRequest::default(),
+            layout(&admin, self.request.port, &change).await?,
+        );
         if first.client_authorities.is_some() && !self.endpoints.has_authorities() {
             return Err(TransferError::refusal(format!(
                 "{keyspace} has client CAs, so its target needs TLS"
             )));
         }
-        if admin.tenants().await?.is_closed_by_default() && !self.target.tenants().await?.is_closed_by_default() {
-            return Err(TransferError::refusal(format!(
-                "the target has members of 0.1, which would open {keyspace} to all of its clients\n  upgrade the target first"
-            )));
+        if !self.target.tenants().await?.is_closed_by_default() {
+            let has_policy =
+                !first.history.is_empty() || first.inherited_history.is_some_and(|policy| !policy.is_empty());
+            let loss = if admin.tenants().await?.is_closed_by_default() {
+                Some(format!("open {keyspace} to all of its clients"))
+            } else {
+                has_policy.then(|| format!("drop the settings of {keyspace}"))
+            };
+            if let Some(loss) = loss {
+                return Err(TransferError::refusal(format!(
+                    "the target has members of 0.1, which would {loss}\n  upgrade the target first"
+                )));
+            }
         }
         // A port that is taken is refused before the copy, unless the switch may still name another.
         first.port.take_if(|_| self.request.is_manual);
@@ -266,7 +285,7 @@ impl Migration<'_> {
                 })
                 .to_string();
                 let clients = work.move_users().await?;
-                let layout = Some(Box::new(layout(&admin, port).await?));
+                let layout = Some(Box::new(layout(&admin, port, &change).await?));
                 self.target
                     .prepare(PreparationAction::Prepare { id: load, note, layout })
                     .await?;

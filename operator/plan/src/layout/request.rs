@@ -30,6 +30,8 @@ pub fn request(desired: &ValidatedLayout) -> KeyspaceRequest {
         client_authorities: None,
         access: None,
         retention_seconds: desired.retention.map(|retention| retention.as_secs()),
+        history: desired.history,
+        inherited_history: None,
     }
 }
 
@@ -138,6 +140,10 @@ pub(super) fn difference(request: &KeyspaceRequest, present: &KeyspaceStatus) ->
     }
     if request.retention_seconds != present.retention.map(|retention| retention.seconds) {
         found.push("spec.retention has changed".to_owned());
+    }
+    // Members that know no policy of a keyspace get it once they are upgraded.
+    if present.history.is_some_and(|history| history != request.history) {
+        found.push("its compaction or its progress notifications have changed".to_owned());
     }
     if request.limits != present.limits {
         found.push("spec.limits has changed".to_owned());

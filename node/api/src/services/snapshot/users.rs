@@ -16,7 +16,10 @@ use tonic::Status;
 const STATUS: &str = "auth";
 const USERS: &str = "authUsers";
 const ROLES: &str = "authRoles";
-/// Rows of [`STATUS`].
+/// Only in a move: since when each user has its password.
+const LOGINS: &str = "althingLogins";
+/// Rows of [`STATUS`]. The secret is there only beside [`LOGINS`].
+const SECRET: &str = "althingSecret";
 const ENABLED: &str = "authEnabled";
 const REVISION: &str = "authRevision";
 
@@ -86,6 +89,15 @@ pub(super) fn buckets(auth: &AuthState) -> [Bucket; 3] {
 /// Makes a file with these buckets alone. The same users make the same bytes.
 pub(super) fn file(auth: &AuthState) -> Bytes {
     althing_bolt::file(buckets(auth)).into()
+}
+
+/// The same with what keeps all tokens valid where the file is restored. Whoever has it can log in as any user.
+pub(super) fn file_with_logins(auth: &AuthState) -> Bytes {
+    let [(_, mut status), users, roles] = buckets(auth);
+    status.insert(SECRET.into(), auth.secret().to_vec());
+    let since = |(name, user): (&String, &User)| (name.as_bytes().to_vec(), number(user.since));
+    let logins = auth.users().iter().map(since).collect();
+    althing_bolt::file([(STATUS, status), users, roles, (LOGINS, logins)]).into()
 }
 
 fn damaged(what: impl ToString) -> Status {
@@ -185,7 +197,18 @@ pub fn restored_users(file: &[u8]) -> Result<AuthCommand, Status> {
         check_name(&name, &key)?;
         saved.roles.insert(name, role);
     }
-    let secret = new_secret()?;
+    let Some(secret) = status.get(SECRET.as_bytes()).filter(|secret| !secret.is_empty()) else {
+        let secret = new_secret()?;
+        return Ok(AuthCommand::Restore { saved, secret });
+    };
+    let logins = rows(&mut database, LOGINS)?;
+    for (name, user) in &mut saved.users {
+        let since = logins.get(name.as_bytes()).and_then(|since| since.first_chunk());
+        user.since = u64::from_be_bytes(*since.ok_or_else(|| damaged("a user lacks the revision of its password"))?);
+    }
+    // The restore counts as one change.
+    saved.revision = revision.saturating_sub(1);
+    let secret = Bytes::copy_from_slice(secret);
     Ok(AuthCommand::Restore { saved, secret })
 }
 
@@ -255,6 +278,21 @@ mod tests {
             assert!(user.password == before.password && user.roles == before.roles, "{name}");
         }
         assert_eq!(file(&before), file(&before.clone()));
+    }
+
+    #[test]
+    fn only_the_file_of_a_move_keeps_tokens_valid() {
+        let before = users(HASH);
+        let after = changed(
+            &AuthState::default(),
+            &restored_users(&file_with_logins(&before)).unwrap(),
+        );
+        assert_eq!(
+            (after.secret(), after.revision(), after.users()),
+            (before.secret(), before.revision(), before.users())
+        );
+        let has_secret = |file: Bytes| file.windows(before.secret().len()).any(|part| part == before.secret());
+        assert!(has_secret(file_with_logins(&before)) && !has_secret(file(&before)));
     }
 
     /// A file with these rows about authentication and users, and without roles.

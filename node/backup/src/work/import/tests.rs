@@ -302,3 +302,14 @@ fn a_page_that_is_older_than_a_deletion_does_not_keep_its_lease_alive() {
         assert_eq!(leases.doubtful(), BTreeSet::from([LeaseId(1)]));
     }
 }
+
+#[tokio::test]
+async fn a_value_that_the_target_would_not_take_from_a_client_is_refused_by_its_key() {
+    for (limit, refusal) in [(6, None), (5, Some("the key \"1\" is refused: it has 6 bytes"))] {
+        let ends = Move::new(false, 1);
+        let mut import = Import::begin(&ends, &ends, None, &|_| {}, &|_| {}).await.unwrap();
+        import.limit_values(limit);
+        let said = import.keys().await.err().map(|error| error.to_string());
+        assert_eq!(said.as_deref().and_then(|said| said.split(" with its").next()), refusal);
+    }
+}
