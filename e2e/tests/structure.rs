@@ -22,7 +22,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("althing-bolt", &[]),
     ("althing-tls", &[]),
     ("althing-exposition", &[]),
-    ("althing-otlp", &["althing-admin"]),
+    ("althing-otlp", &["althing-admin", "althing-tls"]),
     ("althing-wal", &["althing-raft"]),
     ("althing-kv", &["althing-raft", "althing-slots"]),
     ("althing-store", &["althing-raft", "althing-kv", "althing-fsync"]),

@@ -10,19 +10,22 @@
     reason = "a shell: it stamps what it sends with the time"
 )]
 
+mod client;
 mod connection;
+mod failure;
 mod failure_log;
 mod metrics;
+mod resource;
 mod settings;
+#[cfg(test)]
+mod tests;
 mod traces;
 
 pub use metrics::MetricExporter;
 pub use traces::TraceExporter;
 
-use opentelemetry::KeyValue;
-use opentelemetry_sdk::Resource;
-use opentelemetry_sdk::resource::{EnvResourceDetector, ResourceDetector};
-use settings::OtelVariables;
+use client::CollectorClient;
+use settings::{OtelVariables, Signal};
 
 /// The exporters of a process. Each is `None` without a collector, or with unusable settings.
 pub struct Exporters {
@@ -43,40 +46,26 @@ impl Exporters {
         endpoint: Option<&str>,
         sample_ratio: f64,
     ) -> Self {
-        let mut variables = OtelVariables {
-            lookup: &|name| std::env::var(name).ok(),
-            warnings: Vec::new(),
-        };
-        let own = [
-            ("service.name", service),
-            ("service.version", env!("CARGO_PKG_VERSION")),
-        ];
-        let own = own
-            .iter()
-            .chain(attributes)
-            .map(|(key, value)| KeyValue::new(*key, (*value).to_owned()));
-        // Prometheus tells processes of one name apart by it.
-        let namespace = EnvResourceDetector::new().detect().get(&"k8s.namespace.name".into());
-        let resource = Resource::builder()
-            .with_attributes(namespace.map(|name| KeyValue::new("service.namespace", name)))
-            .with_attributes(own)
-            .with_detector(Box::new(EnvResourceDetector::new()))
-            .with_attributes(
-                variables
-                    .get("OTEL_SERVICE_NAME")
-                    .map(|name| KeyValue::new("service.name", name)),
-            )
-            .build();
-        let traces = variables.collector("TRACES", endpoint).and_then(|collector| {
-            TraceExporter::new(service, &resource, &collector, variables.sampler(sample_ratio))
-                .map_err(|why| variables.warnings.push(format!("traces are not exported: {why}")))
+        let variables = OtelVariables::new(&|name| std::env::var(name).ok());
+        Self::with_variables(variables, service, attributes, endpoint, sample_ratio)
+    }
+
+    fn with_variables(
+        mut variables: OtelVariables<'_>,
+        service: &'static str,
+        attributes: &[(&str, &str)],
+        endpoint: Option<&str>,
+        sample_ratio: f64,
+    ) -> Self {
+        let resource = resource::resource(service, attributes, &mut variables);
+        let [traces, metrics] = [Signal::Traces, Signal::Metrics].map(|signal| {
+            CollectorClient::new(variables.collector(signal, endpoint)?, &resource)
+                .map_err(|why| variables.warn(format!("{} are not exported: {why}", signal.name())))
                 .ok()
         });
-        let metrics = variables.collector("METRICS", endpoint).and_then(|collector| {
-            MetricExporter::new(service, &resource, &collector, variables.metrics())
-                .map_err(|why| variables.warnings.push(format!("metrics are not exported: {why}")))
-                .ok()
-        });
+        let traces = traces
+            .map(|client| TraceExporter::new(service, client, variables.sampler(sample_ratio), variables.spans()));
+        let metrics = metrics.map(|client| MetricExporter::new(service, client, variables.metrics()));
         Self {
             traces,
             metrics,

@@ -1,25 +1,75 @@
 //! What the flags and OpenTelemetry's environment variables say of the export. Pure.
 //!
 //! As the specification asks, an empty variable is not set, and an invalid one is a warning: a process starts all the same.
-//! The SDK itself reads the variables for the resource, and for the headers, compression, batches and limits of traces.
+//! No value that the SDK reads itself has an effect.
 
-use http::{HeaderMap, HeaderName, HeaderValue, Uri};
+mod endpoint;
+
+use http::header::AUTHORIZATION;
+use http::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::percent_decode_str;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// The specification's default for one export.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Between two exports of metrics. With the specification's minute, the alerts would have no rates, and take members for silent.
 const INTERVAL: Duration = Duration::from_secs(15);
+/// The bounds of every time, in milliseconds. With less, an idle process is busy.
+const MILLISECONDS: RangeInclusive<u32> = 10..=24 * 60 * 60 * 1000;
+/// The bounds of a queue or a batch of spans. The SDK allocates both at its start, some 400 bytes for each span.
+const SPANS: RangeInclusive<u32> = 1..=32_768;
+/// The bounds of a span's attributes, events and links, which a full queue multiplies.
+const SPAN_PARTS: RangeInclusive<u32> = 0..=1024;
+/// The specification's defaults for traces.
+const QUEUE_SIZE: u32 = 2048;
+const BATCH_SIZE: u32 = 512;
+const BATCH_DELAY: Duration = Duration::from_secs(5);
+const SPAN_PARTS_MAX: u32 = 128;
+
+/// A kind of telemetry.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Signal {
+    Traces,
+    Metrics,
+}
+
+impl Signal {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Traces => "traces",
+            Self::Metrics => "metrics",
+        }
+    }
+
+    /// What a collector counts when it rejects some.
+    pub(crate) fn items(self) -> &'static str {
+        match self {
+            Self::Traces => "spans",
+            Self::Metrics => "series",
+        }
+    }
+
+    pub(crate) fn grpc_path(self) -> &'static str {
+        match self {
+            Self::Traces => "/opentelemetry.proto.collector.trace.v1.TraceService/Export",
+            Self::Metrics => "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export",
+        }
+    }
+}
 
 /// Where one signal goes, and how.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct CollectorSettings {
-    /// For HTTP, with the signal's path.
+    pub(crate) signal: Signal,
+    /// Without a login. For HTTP, with the signal's path.
     pub(crate) url: String,
     /// Otherwise protobuf over HTTP.
     pub(crate) is_grpc: bool,
     pub(crate) timeout: Duration,
+    /// The values are marked as sensitive, so `Debug` hides them.
+    pub(crate) headers: HeaderMap,
+    pub(crate) compresses: bool,
     pub(crate) ca_file: Option<String>,
     pub(crate) certificate_file: Option<String>,
     pub(crate) key_file: Option<String>,
@@ -35,22 +85,46 @@ pub(crate) struct SamplerSettings {
     pub(crate) propagates: bool,
 }
 
+/// How large spans get, and how they wait for their export.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SpanSettings {
+    pub(crate) queue_size: usize,
+    pub(crate) batch_size: usize,
+    pub(crate) delay: Duration,
+    pub(crate) attributes_max: u32,
+    pub(crate) events_max: u32,
+    pub(crate) links_max: u32,
+}
+
 /// How metrics are sent.
+#[derive(Clone, Copy)]
 pub(crate) struct MetricSettings {
     pub(crate) interval: Duration,
-    pub(crate) headers: HeaderMap,
-    pub(crate) compresses: bool,
     /// Whether counters and histograms have only their increase since the last export.
     pub(crate) sends_deltas: bool,
 }
 
 /// Reads the variables, and notes what is wrong with them.
 pub(crate) struct OtelVariables<'a> {
-    pub(crate) lookup: &'a dyn Fn(&str) -> Option<String>,
+    lookup: &'a dyn Fn(&str) -> Option<String>,
     pub(crate) warnings: Vec<String>,
 }
 
-impl OtelVariables<'_> {
+impl<'a> OtelVariables<'a> {
+    pub(crate) fn new(lookup: &'a dyn Fn(&str) -> Option<String>) -> Self {
+        Self {
+            lookup,
+            warnings: Vec::new(),
+        }
+    }
+
+    /// Both signals may meet the same mistake.
+    pub(crate) fn warn(&mut self, warning: String) {
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
+    }
+
     pub(crate) fn get(&self, name: &str) -> Option<String> {
         let value = (self.lookup)(name)?;
         Some(value.trim().to_owned()).filter(|value| !value.is_empty())
@@ -60,11 +134,44 @@ impl OtelVariables<'_> {
     fn parsed<T>(&mut self, name: &str, expected: &str, parse: impl Fn(&str) -> Option<T>) -> Option<T> {
         let value = self.get(name)?;
         let parsed = parse(&value.to_ascii_lowercase());
-        let warning = format!("{name}={value:?} is ignored: it must be {expected}");
-        if parsed.is_none() && !self.warnings.contains(&warning) {
-            self.warnings.push(warning);
+        if parsed.is_none() {
+            self.warn(format!("{name}={value:?} is ignored: it must be {expected}"));
         }
         parsed
+    }
+
+    /// A number beyond the bounds counts as the nearest one. But 0 often means "no limit", so below the bounds it is ignored.
+    fn bounded(&mut self, name: &str, unit: &str, bounds: RangeInclusive<u32>) -> Option<u32> {
+        let (min, max) = bounds.into_inner();
+        let expected = format!("from {min} to {max} {unit}");
+        let given: u64 = self.parsed(name, &expected, |value| {
+            value.parse().ok().filter(|number| *number > 0 || min == 0)
+        })?;
+        let number = u32::try_from(given).unwrap_or(u32::MAX).clamp(min, max);
+        if u64::from(number) != given {
+            self.warn(format!("{name}={given} counts as {number}: it must be {expected}"));
+        }
+        Some(number)
+    }
+
+    fn time(&mut self, name: &str) -> Option<Duration> {
+        let millis = self.bounded(name, "milliseconds", MILLISECONDS)?;
+        Some(Duration::from_millis(millis.into()))
+    }
+
+    /// The items of `NAME=VALUE,...`. `parse` gets each value percent-decoded. A warning quotes none: it may be a token.
+    pub(crate) fn pairs<T>(&mut self, name: &str, parse: impl Fn(&str, Vec<u8>) -> Option<T>) -> Vec<T> {
+        let list = self.get(name).unwrap_or_default();
+        let items = list.split(',').filter(|item| !item.trim().is_empty());
+        let pairs = items.filter_map(|item| {
+            let pair = item.split_once('=').filter(|(key, _)| !key.trim().is_empty());
+            let pair = pair.and_then(|(key, value)| parse(key.trim(), percent_decode_str(value.trim()).collect()));
+            if pair.is_none() {
+                self.warn(format!("an item of {name} is ignored: it must be NAME=VALUE"));
+            }
+            pair
+        });
+        pairs.collect()
     }
 
     fn is_true(&mut self, name: &str) -> bool {
@@ -86,8 +193,9 @@ impl OtelVariables<'_> {
         self.get(&own).map_or(format!("OTEL_EXPORTER_OTLP_{option}"), |_| own)
     }
 
-    /// Where `TRACES` or `METRICS` go; `None`: nowhere. `flag` takes the place of `OTEL_EXPORTER_OTLP_ENDPOINT`.
-    pub(crate) fn collector(&mut self, signal: &str, flag: Option<&str>) -> Option<CollectorSettings> {
+    /// Where a signal goes; `None`: nowhere. `flag` takes the place of `OTEL_EXPORTER_OTLP_ENDPOINT`.
+    pub(crate) fn collector(&mut self, kind: Signal, flag: Option<&str>) -> Option<CollectorSettings> {
+        let (name, signal) = (kind.name(), &kind.name().to_ascii_uppercase());
         let exporter = format!("OTEL_{signal}_EXPORTER");
         let is_asked_for = self.lists(&exporter, "otlp") == Some(true);
         let is_none = |value: &str| (value == "none").then_some(());
@@ -107,7 +215,6 @@ impl OtelVariables<'_> {
             .map(str::to_owned)
             .or(self.get("OTEL_EXPORTER_OTLP_ENDPOINT"))
             .or(local);
-        let name = signal.to_ascii_lowercase();
         let mut url = match own {
             Some(url) => url,
             None if is_grpc => base?,
@@ -117,20 +224,27 @@ impl OtelVariables<'_> {
             let is_insecure = self.is_true(&self.option(signal, "INSECURE"));
             url.insert_str(0, if is_insecure { "http://" } else { "https://" });
         }
-        let is_usable =
-            |uri: Uri| matches!(uri.scheme_str(), Some("http" | "https")) && (!is_grpc || uri.path() == "/");
-        if !url.parse().is_ok_and(is_usable) {
+        let Some((url, login)) = endpoint::split_login(&url, is_grpc) else {
             // Not quoted: what is no URL may have a password anywhere.
-            self.warnings.push(format!(
-                "{name} are not exported: their OTLP endpoint must be a URL such as https://HOST:PORT, with a path only for http/protobuf"
+            self.warn(format!(
+                "{name} are not exported: their OTLP endpoint must be a URL such as https://HOST:PORT, with a path only for http/protobuf, and any password percent-encoded"
             ));
             return None;
+        };
+        let mut headers = HeaderMap::from_iter(login.map(|login| (AUTHORIZATION, login)));
+        for (name, value) in self.pairs(&self.option(signal, "HEADERS"), header) {
+            headers.insert(name, value);
         }
-        let timeout = self.parsed(&self.option(signal, "TIMEOUT"), "milliseconds above 0", milliseconds);
+        let compresses = self.parsed(&self.option(signal, "COMPRESSION"), "gzip or none", |value| {
+            matches!(value, "gzip" | "none").then_some(value == "gzip")
+        });
         Some(CollectorSettings {
+            signal: kind,
             url,
             is_grpc,
-            timeout: timeout.unwrap_or(TIMEOUT),
+            timeout: self.time(&self.option(signal, "TIMEOUT")).unwrap_or(TIMEOUT),
+            headers,
+            compresses: compresses == Some(true),
             ca_file: self.get(&self.option(signal, "CERTIFICATE")),
             certificate_file: self.get(&self.option(signal, "CLIENT_CERTIFICATE")),
             key_file: self.get(&self.option(signal, "CLIENT_KEY")),
@@ -138,28 +252,31 @@ impl OtelVariables<'_> {
     }
 
     pub(crate) fn metrics(&mut self) -> MetricSettings {
-        let (name, mut headers) = (self.option("METRICS", "HEADERS"), HeaderMap::new());
-        for item in self.get(&name).unwrap_or_default().split_terminator(',') {
-            match header(item) {
-                Some((name, value)) => drop(headers.insert(name, value)),
-                None => self
-                    .warnings
-                    .push(format!("an item of {name} is ignored: it must be NAME=VALUE")),
-            }
-        }
-        let compresses = self.parsed(&self.option("METRICS", "COMPRESSION"), "gzip or none", |value| {
-            matches!(value, "gzip" | "none").then_some(value == "gzip")
-        });
         let temporality = "OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE";
         let sends_deltas = self.parsed(temporality, "cumulative, delta or lowmemory", |value| {
             matches!(value, "cumulative" | "delta" | "lowmemory").then_some(value == "delta")
         });
-        let interval = self.parsed("OTEL_METRIC_EXPORT_INTERVAL", "milliseconds above 0", milliseconds);
         MetricSettings {
-            interval: interval.unwrap_or(INTERVAL),
-            headers,
-            compresses: compresses == Some(true),
+            interval: self.time("OTEL_METRIC_EXPORT_INTERVAL").unwrap_or(INTERVAL),
             sends_deltas: sends_deltas == Some(true),
+        }
+    }
+
+    pub(crate) fn spans(&mut self) -> SpanSettings {
+        let mut size = |name, default| self.bounded(name, "spans", SPANS).unwrap_or(default) as usize;
+        let queue_size = size("OTEL_BSP_MAX_QUEUE_SIZE", QUEUE_SIZE);
+        let batch_size = size("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", BATCH_SIZE);
+        let [attributes_max, events_max, links_max] = ["ATTRIBUTE", "EVENT", "LINK"].map(|part| {
+            let limit = self.bounded(&format!("OTEL_SPAN_{part}_COUNT_LIMIT"), "for each span", SPAN_PARTS);
+            limit.unwrap_or(SPAN_PARTS_MAX)
+        });
+        SpanSettings {
+            queue_size,
+            batch_size,
+            delay: self.time("OTEL_BSP_SCHEDULE_DELAY").unwrap_or(BATCH_DELAY),
+            attributes_max,
+            events_max,
+            links_max,
         }
     }
 
@@ -190,104 +307,11 @@ impl OtelVariables<'_> {
     }
 }
 
-fn milliseconds(text: &str) -> Option<Duration> {
-    let millis: u32 = text.parse().ok()?;
-    (millis > 0).then(|| Duration::from_millis(millis.into()))
-}
-
-fn header(item: &str) -> Option<(HeaderName, HeaderValue)> {
-    let (name, value) = item.split_once('=')?;
-    let mut value = HeaderValue::from_bytes(&Vec::from_iter(percent_decode_str(value.trim()))).ok()?;
+fn header(name: &str, value: Vec<u8>) -> Option<(HeaderName, HeaderValue)> {
+    let mut value = HeaderValue::try_from(value).ok()?;
     value.set_sensitive(true);
-    Some((name.trim().parse().ok()?, value))
+    Some((name.parse().ok()?, value))
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// `*` stands for `OTEL_EXPORTER_OTLP_`. Also returns the number of warnings.
-    fn read<T>(variables: &str, read: impl FnOnce(&mut OtelVariables<'_>) -> T) -> (T, usize) {
-        let variables = variables.replace('*', "OTEL_EXPORTER_OTLP_");
-        let lookup = |name: &str| {
-            let mut all = variables.split(' ');
-            all.find_map(|one| Some(one.strip_prefix(name)?.strip_prefix('=')?.to_owned()))
-        };
-        let mut variables = OtelVariables {
-            lookup: &lookup,
-            warnings: Vec::new(),
-        };
-        (read(&mut variables), variables.warnings.len())
-    }
-
-    #[test]
-    fn the_collector_is_found_as_the_specification_says() {
-        let flag = Some("http://flag:1");
-        for (variables, flag, url, warnings) in [
-            ("*ENDPOINT=", None, "", 0),
-            ("*ENDPOINT=http://a", flag, "http://flag:1", 0),
-            ("*PROTOCOL=http/protobuf", flag, "http://flag:1/v1/traces", 0),
-            ("*ENDPOINT=https://a/otlp/", None, "https://a/otlp/v1/traces", 0),
-            ("*ENDPOINT=http://a *TRACES_ENDPOINT=http://b/t", None, "http://b/t", 0),
-            ("*METRICS_ENDPOINT=http://b", None, "", 0),
-            ("*ENDPOINT=a:1 *TRACES_PROTOCOL=GRPC", None, "https://a:1", 0),
-            ("*ENDPOINT=a:1 *PROTOCOL=grpc *INSECURE=true", None, "http://a:1", 0),
-            ("OTEL_TRACES_EXPORTER=otlp", None, "http://localhost:4318/v1/traces", 0),
-            ("OTEL_TRACES_EXPORTER=none", flag, "", 0),
-            ("OTEL_SDK_DISABLED=TRUE", flag, "", 0),
-            ("OTEL_SDK_DISABLED=1 *PROTOCOL=x *TIMEOUT=5s", flag, "http://flag:1", 3),
-            ("*ENDPOINT=a:1", None, "", 1),
-            ("*ENDPOINT=http://a/otlp *PROTOCOL=grpc", None, "", 1),
-        ] {
-            let found = read(variables, |variables| variables.collector("TRACES", flag));
-            let found_url = found.0.map(|collector| collector.url).unwrap_or_default();
-            assert_eq!((found_url.as_str(), found.1), (url, warnings), "{variables}");
-        }
-    }
-
-    #[test]
-    fn an_endpoint_that_is_refused_is_not_quoted() {
-        for endpoint in [
-            "user:secret@a:1",
-            "ftp://user:secret@a",
-            "http://a/x?key=secret *PROTOCOL=grpc",
-        ] {
-            let (warnings, _) = read(&format!("*ENDPOINT={endpoint}"), |variables| {
-                variables.collector("TRACES", None);
-                variables.warnings.clone()
-            });
-            assert!(warnings.len() == 1 && !warnings[0].contains("secret"), "{warnings:?}");
-        }
-    }
-
-    #[test]
-    fn a_named_sampler_replaces_the_members_own() {
-        for (sampler, argument, ratio, follows_parent, warnings) in [
-            ("", "0.5", 0.05, true, 0),
-            ("always_off", "", 0.0, false, 0),
-            ("parentbased_always_on", "", 1.0, true, 0),
-            ("traceidratio", "0.5", 0.5, false, 0),
-            ("parentbased_traceidratio", "NaN", 1.0, true, 1),
-            ("xray", "", 0.05, true, 1),
-        ] {
-            let variables = format!("OTEL_TRACES_SAMPLER={sampler} OTEL_TRACES_SAMPLER_ARG={argument}");
-            let expected = (
-                SamplerSettings {
-                    ratio,
-                    follows_parent,
-                    propagates: true,
-                },
-                warnings,
-            );
-            assert_eq!(read(&variables, |variables| variables.sampler(0.05)), expected);
-        }
-    }
-
-    #[test]
-    fn a_header_is_decoded_and_never_quoted_in_a_warning() {
-        let variables = "*HEADERS=other=1 *METRICS_HEADERS=a=b%20c=,secret *COMPRESSION=gzip";
-        let ((settings, warnings), _) = read(variables, |variables| (variables.metrics(), variables.warnings.clone()));
-        assert!(settings.compresses && settings.headers.len() == 1 && settings.headers["a"] == "b c=");
-        assert!(warnings.len() == 1 && !warnings[0].contains("secret"), "{warnings:?}");
-    }
-}
+mod tests;

@@ -1,23 +1,23 @@
-//! Decides what is traced, and exports spans by the SDK.
+//! Decides what is traced. The SDK makes spans and batches of them.
 
-use crate::connection::{self, causes};
-use crate::failure_log::FailureLog;
-use crate::settings::{CollectorSettings, SamplerSettings};
-use althing_admin::http::{describe, with_causes};
+use crate::client::CollectorClient;
+use crate::settings::{SamplerSettings, SpanSettings};
 use http::HeaderMap;
 use opentelemetry::Context;
 use opentelemetry::propagation::TextMapPropagator;
 use opentelemetry::trace::{TraceContextExt, TracerProvider};
-use opentelemetry_http::{Bytes, HeaderExtractor, HeaderInjector, HttpClient, HttpError};
-use opentelemetry_otlp::{Protocol, WithExportConfig, WithHttpConfig, WithTonicConfig};
-use opentelemetry_sdk::Resource;
+use opentelemetry_http::{HeaderExtractor, HeaderInjector};
+use opentelemetry_proto::transform::common::tonic::ResourceAttributesWithSchema;
+use opentelemetry_proto::transform::trace::tonic::group_spans_by_resource_and_scope;
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
-use opentelemetry_sdk::trace::{Sampler, SdkTracer, SdkTracerProvider, SpanData, SpanExporter};
-use parking_lot::Mutex;
+use opentelemetry_sdk::trace::{
+    BatchConfigBuilder, BatchSpanProcessor, Sampler, SdkTracer, SdkTracerProvider, SpanData, SpanExporter,
+};
+use prost::Message;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use tokio::runtime::Handle;
 
 /// Exports every span of its tracer. [`Self::sample`] decides before a trace's first span is made.
 pub struct TraceExporter {
@@ -32,23 +32,35 @@ pub struct TraceExporter {
 impl TraceExporter {
     pub(crate) fn new(
         service: &'static str,
-        resource: &Resource,
-        collector: &CollectorSettings,
+        client: CollectorClient,
         settings: SamplerSettings,
-    ) -> Result<Self, String> {
-        let provider = SdkTracerProvider::builder()
-            .with_batch_exporter(LoggingExporter::new(collector)?)
-            .with_sampler(Sampler::AlwaysOn)
-            .with_resource(resource.clone())
+        spans: SpanSettings,
+    ) -> Self {
+        let sender = SpanSender {
+            client: Arc::new(client),
+            runtime: Handle::current(),
+        };
+        // Each value replaces the one that the SDK has read from the environment, without bounds.
+        let batches = BatchConfigBuilder::default()
+            .with_max_queue_size(spans.queue_size)
+            .with_max_export_batch_size(spans.batch_size)
+            .with_scheduled_delay(spans.delay)
             .build();
-        Ok(Self {
+        let provider = SdkTracerProvider::builder()
+            .with_span_processor(BatchSpanProcessor::new(sender, batches))
+            .with_sampler(Sampler::AlwaysOn)
+            .with_max_attributes_per_span(spans.attributes_max)
+            .with_max_events_per_span(spans.events_max)
+            .with_max_links_per_span(spans.links_max)
+            .build();
+        Self {
             tracer: provider.tracer(service),
             provider,
             settings,
             step: (settings.ratio * u64::MAX as f64) as u64,
             // Full, so that the first request is in the share.
             sum: AtomicU64::new(u64::MAX),
-        })
+        }
     }
 
     /// Makes the spans.
@@ -112,7 +124,7 @@ impl TraceExporter {
         (u128::from_be_bytes(span.span_context().trace_id().to_bytes()) as u64) < self.step
     }
 
-    /// Sends what waits. Blocks for some seconds at most.
+    /// Sends what waits. Blocks for some seconds at most, during which the runtime must go on.
     pub fn stop(&self) {
         if let Err(error) = self.provider.shutdown() {
             tracing::warn!(%error, "some traces were not sent");
@@ -120,83 +132,22 @@ impl TraceExporter {
     }
 }
 
-/// Why the last HTTP request got no response. The library calls each such fault a network error.
-type LastCause = Arc<Mutex<Option<String>>>;
-
+/// Takes the SDK's batches. The client adds the resource.
 #[derive(Debug)]
-struct CauseRecorder(reqwest::blocking::Client, LastCause);
-
-#[async_trait::async_trait]
-impl HttpClient for CauseRecorder {
-    async fn send_bytes(&self, request: http::Request<Bytes>) -> Result<http::Response<Bytes>, HttpError> {
-        let response = self
-            .0
-            .send_bytes(request)
-            .await
-            .map_err(|error| match error.downcast::<reqwest::Error>() {
-                Ok(error) => describe(*error),
-                Err(other) => with_causes(&*other),
-            })
-            .and_then(|response| connection::refuse_web_page(response.status(), response.headers()).map(|()| response));
-        *self.1.lock() = response.as_ref().err().cloned();
-        Ok(response?)
-    }
+struct SpanSender {
+    client: Arc<CollectorClient>,
+    /// The SDK exports from a thread that has none.
+    runtime: Handle,
 }
 
-#[derive(Debug)]
-struct LoggingExporter {
-    exporter: opentelemetry_otlp::SpanExporter,
-    cause: LastCause,
-    failures: FailureLog,
-}
-
-impl LoggingExporter {
-    fn new(collector: &CollectorSettings) -> Result<Self, String> {
-        let (builder, cause) = (opentelemetry_otlp::SpanExporter::builder(), LastCause::default());
-        let exporter = if collector.is_grpc {
-            builder
-                .with_tonic()
-                .with_protocol(Protocol::Grpc)
-                .with_timeout(collector.timeout)
-                .with_channel(connection::grpc(collector)?)
-                .build()
-        } else {
-            let http = reqwest::blocking::ClientBuilder::from(connection::http(collector)?).timeout(collector.timeout);
-            // The SDK exports from a thread without a runtime, so the client blocks. It cannot be built inside a runtime.
-            let building = std::thread::Builder::new().spawn(|| http.build()).map_err(causes)?;
-            let http = building.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-            builder
-                .with_http()
-                .with_protocol(Protocol::HttpBinary)
-                .with_endpoint(&collector.url)
-                .with_timeout(collector.timeout)
-                .with_http_client(CauseRecorder(http.map_err(causes)?, Arc::clone(&cause)))
-                .build()
-        };
-        Ok(Self {
-            exporter: exporter.map_err(causes)?,
-            cause,
-            failures: FailureLog::new(collector),
-        })
-    }
-}
-
-impl SpanExporter for LoggingExporter {
+impl SpanExporter for SpanSender {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
-        if let Err(error) = self.exporter.export(batch).await {
-            let cause = self.cause.lock().take();
-            self.failures
-                .note("traces", &cause.unwrap_or_else(|| error.to_string()));
-        }
-        // The SDK would only log it again.
+        let grouped = group_spans_by_resource_and_scope(batch, &ResourceAttributesWithSchema::default());
+        let scopes = grouped.into_iter().flat_map(|spans| spans.scope_spans);
+        let scopes = Vec::from_iter(scopes.map(|scope| scope.encode_to_vec().into()));
+        let client = Arc::clone(&self.client);
+        // The client logs a failure, and the SDK would only log it again.
+        drop(self.runtime.spawn(async move { client.send(scopes).await }).await);
         Ok(())
-    }
-
-    fn shutdown_with_timeout(&self, timeout: Duration) -> OTelSdkResult {
-        self.exporter.shutdown_with_timeout(timeout)
-    }
-
-    fn set_resource(&mut self, resource: &Resource) {
-        self.exporter.set_resource(resource);
     }
 }

@@ -1,33 +1,25 @@
 //! Exports pages of `/metrics`. The SDK cannot: it takes no histogram that is aggregated already.
 
-mod client;
 mod convert;
 mod page;
 mod wire;
 
-use crate::failure_log::FailureLog;
-use crate::settings::{CollectorSettings, MetricSettings};
-use client::MetricClient;
+use crate::client::CollectorClient;
+use crate::settings::MetricSettings;
 use convert::PageConverter;
-use opentelemetry_http::Bytes;
 use opentelemetry_proto::tonic::common::v1::InstrumentationScope;
 use opentelemetry_proto::tonic::metrics::v1::ScopeMetrics;
-use opentelemetry_proto::tonic::resource::v1::Resource;
-use opentelemetry_proto::transform::common::tonic::ResourceAttributesWithSchema;
 use prost::Message;
 use std::time::{Duration, SystemTime};
 use tokio::time::{Interval, MissedTickBehavior};
 
 /// Sends a process's metrics. Its owner calls [`Self::export`] after each [`Self::tick`].
 pub struct MetricExporter {
-    client: MetricClient,
+    client: CollectorClient,
     converter: PageConverter,
-    /// Encoded.
-    resource: Bytes,
     /// Without metrics.
     scope: ScopeMetrics,
     ticks: Interval,
-    failures: FailureLog,
 }
 
 fn unix_nanos() -> u64 {
@@ -38,23 +30,12 @@ fn unix_nanos() -> u64 {
 }
 
 impl MetricExporter {
-    pub(crate) fn new(
-        service: &'static str,
-        resource: &opentelemetry_sdk::Resource,
-        collector: &CollectorSettings,
-        settings: MetricSettings,
-    ) -> Result<Self, String> {
+    pub(crate) fn new(service: &'static str, client: CollectorClient, settings: MetricSettings) -> Self {
         let mut ticks = tokio::time::interval(settings.interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Ok(Self {
+        Self {
             converter: PageConverter::new(unix_nanos(), settings.sends_deltas),
-            client: MetricClient::new(collector, settings)?,
-            resource: Resource {
-                attributes: ResourceAttributesWithSchema::from(resource).attributes.0,
-                ..Resource::default()
-            }
-            .encode_to_vec()
-            .into(),
+            client,
             scope: ScopeMetrics {
                 scope: Some(InstrumentationScope {
                     name: service.to_owned(),
@@ -63,8 +44,7 @@ impl MetricExporter {
                 ..ScopeMetrics::default()
             },
             ticks,
-            failures: FailureLog::new(collector),
-        })
+        }
     }
 
     /// Waits until an export is due. The first is so at once.
@@ -77,12 +57,10 @@ impl MetricExporter {
     pub async fn export(&mut self, page: &str) {
         for mut metrics in self.converter.convert(page, unix_nanos()) {
             self.scope.encode_raw(&mut metrics);
-            if let Err(failure) = self.client.send(self.resource.clone(), metrics.into()).await {
-                self.failures.note("metrics", &failure.cause);
-                // A refusal may concern one series, and must not hold up the others.
-                if failure.is_transient {
-                    return;
-                }
+            let sent = self.client.send(vec![metrics.into()]).await;
+            // A refusal may concern one series, and must not hold up the others.
+            if sent.is_err_and(|failure| failure.is_transient) {
+                return;
             }
         }
         self.converter.forget_ended();
