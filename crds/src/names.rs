@@ -110,6 +110,8 @@ pub const COMPONENT_BACKUP: &str = "backup";
 pub const LABEL_SCHEDULE: &str = "althing.dev/schedule";
 /// The annotation on such an object with the generation of the schedule that made it.
 pub const ANNOTATION_GENERATION: &str = "althing.dev/schedule-generation";
+/// The annotation by which several `RaftBackup`s count as one writer, whose `spec.keep` applies to them all. It stands for their name.
+pub const ANNOTATION_BACKUP_SERIES: &str = "althing.dev/backup-series";
 /// How the names of keyspaces begin that only show that a backup can be restored. They are deleted afterwards.
 pub const TEST_KEYSPACE: &str = "restore-test-";
 

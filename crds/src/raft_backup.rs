@@ -9,7 +9,7 @@ use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
 use crate::JobPodTemplate;
-use crate::backup_storage::{BackupCluster, BackupRetention, BackupRunStatus, BackupStorage, default_keyspace};
+use crate::backup_storage::{BackupCluster, BackupRetention, BackupRunStatus, BackupStorage};
 
 /// One backup of one or all keyspaces.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -41,21 +41,21 @@ use crate::backup_storage::{BackupCluster, BackupRetention, BackupRunStatus, Bac
     cel
 )]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("!has(self.allKeyspaces) || !self.allKeyspaces || self.keyspace == 'default'")
+#[x_kube(validation = Rule::new("!has(self.allKeyspaces) || !self.allKeyspaces || !has(self.keyspace) || self.keyspace == 'default'")
         .message("spec.allKeyspaces and spec.keyspace both say what to save; write one of them"))]
 pub struct RaftBackupSpec {
     /// The cluster, in the same namespace.
     pub cluster_ref: BackupCluster,
-    /// The keyspace.
-    #[serde(default = "default_keyspace")]
+    /// The only keyspace to save. If not given, all are saved, with their layouts and users.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 40))]
     #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')")
         .message("spec.keyspace must be the name of a keyspace, such as default"))]
-    pub keyspace: String,
-    /// Saves all keyspaces, with their layouts and users. With TLS it needs no userSecretName.
+    pub keyspace: Option<String>,
+    /// The same as naming no keyspace.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub all_keyspaces: bool,
-    /// The Secret with username and password of a user with the role root, if the keyspace has users.
+    /// The Secret with username and password of a user with the role root, if a keyspace has users. Saving all with TLS needs none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub user_secret_name: Option<String>,
@@ -71,4 +71,12 @@ pub struct RaftBackupSpec {
     /// Retention policy, applied after this backup; nothing is deleted if not given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep: Option<BackupRetention>,
+}
+
+impl RaftBackupSpec {
+    /// The one keyspace that is saved; `None` for all. Objects that release 0.1 stored name `default` beside `allKeyspaces`.
+    #[must_use]
+    pub fn only_keyspace(&self) -> Option<&str> {
+        self.keyspace.as_deref().filter(|_| !self.all_keyspaces)
+    }
 }

@@ -1,4 +1,4 @@
-//! `RaftBackupSchedule`: makes backups of a keyspace, and tests that they can be restored.
+//! `RaftBackupSchedule`: makes backups of a cluster, and tests that they can be restored.
 
 #![allow(
     unreachable_pub,
@@ -11,9 +11,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::JobPodTemplate;
-use crate::backup_storage::{BackupCluster, BackupRetention, BackupStorage, RestorableWindow, default_keyspace};
+use crate::backup_storage::{BackupCluster, BackupRetention, BackupStorage, RestorableWindow};
 
-/// Makes backups of a keyspace, and tests that they can be restored.
+/// Makes backups of a cluster, and tests that they can be restored.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[kube(
     group = "althing.dev",
@@ -42,23 +42,23 @@ use crate::backup_storage::{BackupCluster, BackupRetention, BackupStorage, Resto
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("!has(self.allKeyspaces) || !self.allKeyspaces || self.keyspace == 'default'")
+    validation = Rule::new("!has(self.allKeyspaces) || !self.allKeyspaces || !has(self.keyspace) || self.keyspace == 'default'")
         .message("spec.allKeyspaces and spec.keyspace both say what to save; write one of them"),
     validation = Rule::new("!has(self.timeZone) || has(self.cron)").message("spec.timeZone is that of spec.cron; write both")
 )]
 pub struct RaftBackupScheduleSpec {
     /// The cluster, in the same namespace.
     pub cluster_ref: BackupCluster,
-    /// The keyspace.
-    #[serde(default = "default_keyspace")]
+    /// The only keyspace to save. If not given, all are saved, with their layouts and users.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 40))]
     #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')")
         .message("spec.keyspace must be the name of a keyspace, such as default"))]
-    pub keyspace: String,
-    /// Saves all keyspaces, also later ones, with their layouts and users. With TLS it needs no userSecretName.
+    pub keyspace: Option<String>,
+    /// The same as naming no keyspace.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub all_keyspaces: bool,
-    /// The Secret with username and password of a user with the role root, if the keyspace has users.
+    /// The Secret with username and password of a user with the role root, if a keyspace has users. Saving all with TLS needs none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub user_secret_name: Option<String>,
@@ -89,12 +89,20 @@ pub struct RaftBackupScheduleSpec {
     /// Retention policy.
     #[serde(default)]
     pub keep: BackupRetention,
-    /// Periodic restore test of the newest backup. With allKeyspaces, the keyspaces take turns.
+    /// Periodic restore test of the newest backup. The saved keyspaces take turns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub test: Option<RestoreTest>,
     /// While true, no backup and no test begins.
     #[serde(default)]
     pub paused: bool,
+}
+
+impl RaftBackupScheduleSpec {
+    /// The one keyspace that is saved; `None` for all. Objects that release 0.1 stored name `default` beside `allKeyspaces`.
+    #[must_use]
+    pub fn only_keyspace(&self) -> Option<&str> {
+        self.keyspace.as_deref().filter(|_| !self.all_keyspaces)
+    }
 }
 
 fn day() -> i32 {
@@ -111,7 +119,7 @@ pub struct RestoreTest {
     #[x_kube(validation = Rule::new("self >= 3600 && self <= 31536000")
         .message("spec.test.everySeconds must be from 3600 (an hour) to 31536000 (a year)"))]
     pub every_seconds: i32,
-    /// With allKeyspaces, each test takes one keyspace. Tests then follow each other so fast that all are reached within this time.
+    /// Each test takes one keyspace. Tests then follow each other so fast that all are reached within this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 3600, max = 31_536_000))]
     pub all_within_seconds: Option<i32>,

@@ -72,6 +72,24 @@ fn a_backup_needs_a_cluster_and_one_place() {
 }
 
 #[test]
+fn naming_no_keyspace_saves_all_and_stored_objects_keep_their_meaning() {
+    for (more, only) in [
+        (json!({}), None),
+        (json!({"allKeyspaces": true}), None),
+        (json!({"allKeyspaces": true, "keyspace": "default"}), None),
+        (json!({"keyspace": "default"}), Some("default")),
+    ] {
+        let backup: RaftBackup = object("RaftBackup", &more);
+        let schedule: RaftBackupSchedule = object("RaftBackupSchedule", &more);
+        assert!(
+            backup.validate_cel().is_ok() && schedule.validate_cel().is_ok(),
+            "{more}"
+        );
+        assert_eq!([backup.spec.only_keyspace(), schedule.spec.only_keyspace()], [only; 2]);
+    }
+}
+
+#[test]
 fn a_backup_is_made_once() {
     let [before, after] = [1, 2].map(|count| object::<RaftBackup>("RaftBackup", &json!({"keep": {"backups": count}})));
     assert!(before.validate_cel_update(&before).is_ok());

@@ -147,5 +147,5 @@ sections:
 # Statuses, roles, kinds, and words of Kubernetes and cert-manager.
 notReasons: >-
   True False Unknown Leader Voter NonVoter Learner None Backup Follow Restore RestoreTest Dense Sequenced Starting Behind Move
-  Pending PodScheduled ContainerCreating PodInitializing Unschedulable CrashLoopBackOff FallbackToLogsOnError Never OnFailure Always Opaque
+  Pending PodScheduled ContainersReady ContainerCreating PodInitializing Unschedulable CrashLoopBackOff FallbackToLogsOnError Never OnFailure Always Opaque
   RaftBackup RaftRestore PersistentVolumeClaim Secret Certificate Issuing ManuallyTriggered

@@ -9,7 +9,6 @@ metadata:
 spec:
   clusterRef:
     name: orders
-  allKeyspaces: true # also later ones, with their layouts and users
   storage:
     s3:
       bucket: backups

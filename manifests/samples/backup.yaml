@@ -1,4 +1,4 @@
-# Saves the keyspace default of quickstart.yaml once, to a volume. Kubernetes only; on one machine: althing backup FOLDER.
+# Saves all keyspaces of quickstart.yaml once, to a volume. Kubernetes only; on one machine: althing backup FOLDER.
 #
 #   save                kubectl apply -f manifests/samples/backup.yaml
 #   see how far it is   kubectl get raftbackups
@@ -20,7 +20,7 @@ metadata:
 spec:
   clusterRef:
     name: orders
-  # allKeyspaces: true # the whole cluster; then also in restore.yaml
+  # keyspace: default # only this one; then name it in savedKeyspace of restore.yaml
   storage:
     volume:
       claimName: backups

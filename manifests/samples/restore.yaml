@@ -8,15 +8,9 @@ spec:
   version: "0.2.0"
   storage:
     size: 1Gi
----
-apiVersion: althing.dev/v1alpha1
-kind: RaftRestore
-metadata:
-  name: orders-restored
-spec:
-  clusterRef:
-    name: orders-restored
-  storage:
-    volume:
-      claimName: backups
-  # revision: 1234 # or time: "2026-01-31T12:00:00Z"; without them, the newest state
+  restoreFrom:
+    storage:
+      volume:
+        claimName: backups
+    # savedKeyspace: default # if the backup has only this one
+    # time: "2026-01-31T12:00:00Z" # without it, the newest state

@@ -109,18 +109,25 @@ fn a_new_cluster_gets_the_keys_of_an_earlier_backup_and_a_damaged_backup_is_refu
     let lease = granted.split_whitespace().nth(1).unwrap();
     cluster.etcdctl(&["put", "/session", "held", &format!("--lease={lease}"), ANY_HOST]);
     let before = Keyspace::read(&cluster);
-    cluster.apply(&sample("backup.yaml"));
+    let backup = sample("backup.yaml").replace("# keyspace: default", "keyspace: default");
+    cluster.apply(&backup);
     assert_eq!(complete(&cluster, "raftbackup/before-upgrade"), before.revision);
 
     write(&cluster, "second");
     cluster.etcdctl(&["del", "/session", ANY_HOST]);
-    cluster.apply(&sample("backup.yaml").replace("before-upgrade", "after-upgrade"));
+    cluster.apply(&backup.replace("before-upgrade", "after-upgrade"));
     let newest = complete(&cluster, "raftbackup/after-upgrade");
     assert!(newest > before.revision);
 
     // One member is there sooner than three.
     let restore = sample("restore.yaml").replace("members: 3", "members: 1");
-    cluster.apply(&restore.replace("# revision: 1234", &format!("revision: {}", before.revision)));
+    // Only a RaftRestore takes a revision.
+    let (empty, _) = restore.split_once("  restoreFrom:").unwrap();
+    cluster.apply(&format!(
+        "{empty}---\napiVersion: althing.dev/v1alpha1\nkind: RaftRestore\nmetadata: {{name: orders-restored}}\n\
+         spec: {{clusterRef: {{name: orders-restored}}, revision: {}, storage: {{volume: {{claimName: backups}}}}}}\n",
+        before.revision
+    ));
     let mut restored = saved_cluster(&testbed, "orders-restored");
     assert_eq!(complete(&restored, "raftrestore/orders-restored"), before.revision);
     restored.wait_ready(1, CHANGE_LIMIT);

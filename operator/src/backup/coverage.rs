@@ -15,7 +15,8 @@ pub(super) fn covers(backup: &RaftBackup, keyspace: &KeyspaceStatus) -> bool {
     backup.status.as_ref().is_some_and(|status| {
         // Earlier releases report no ids.
         let by_name = status.keyspace_ids.is_empty() && status.phase.as_deref() == Some(COMPLETE);
-        status.keyspace_ids.contains(&keyspace.id.into()) || (by_name && backup.spec.keyspace == keyspace.name)
+        status.keyspace_ids.contains(&keyspace.id.into())
+            || (by_name && backup.spec.only_keyspace() == Some(keyspace.name.as_str()))
     })
 }
 
@@ -47,7 +48,7 @@ pub(super) fn condition(
                 )
             } else {
                 let message = format!(
-                    "keyspaces without a backup: {}; the next backup with spec.allKeyspaces saves them",
+                    "keyspaces without a backup: {}; the next backup that names no spec.keyspace saves them",
                     names.join(", ")
                 );
                 (ConditionStatus::False, Reason::NoBackup, message)
@@ -73,7 +74,11 @@ pub(super) fn is_partial(status: &BackupRunStatus) -> bool {
 }
 
 /// The window of a schedule's backups. The newest full one knows what retention has left, and a follower extends it.
-pub(super) fn window<'a>(backups: impl Iterator<Item = &'a RaftBackup>) -> Option<RestorableWindow> {
+/// `told` is the last window of the same storage: a follower that was replaced has taken its status along.
+pub(super) fn window<'a>(
+    backups: impl Iterator<Item = &'a RaftBackup>,
+    told: Option<&RestorableWindow>,
+) -> Option<RestorableWindow> {
     let statuses = backups.filter_map(|backup| backup.status.as_ref());
     let windows: Vec<_> = statuses
         .filter_map(|status| Some((&status.ended_at, status.restorable.as_ref()?)))
@@ -81,6 +86,11 @@ pub(super) fn window<'a>(backups: impl Iterator<Item = &'a RaftBackup>) -> Optio
     let (_, full) = windows.iter().max_by_key(|(ended, _)| *ended)?;
     Some(RestorableWindow {
         from: full.from.clone(),
-        until: windows.iter().map(|(_, window)| window.until.clone()).max()?,
+        until: windows
+            .iter()
+            .map(|(_, window)| *window)
+            .chain(told)
+            .map(|window| window.until.clone())
+            .max()?,
     })
 }

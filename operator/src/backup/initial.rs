@@ -12,9 +12,11 @@ use althing_plan::layout::Obstacle;
 use althing_plan::layout::loads::{KeyspaceRestore, PendingLoads};
 use althing_plan::model::Held;
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{DeleteParams, PostParams};
+use kube::api::{DeleteParams, ListParams, PostParams};
+use kube::core::DeserializeGuard;
 use kube::{Api, Resource, ResourceExt};
 
+use super::Run;
 use super::observe::last_trouble;
 use crate::cluster::apply::namespace_of;
 use crate::context::Context;
@@ -182,6 +184,32 @@ pub(crate) async fn restore_cluster(context: &Context, cluster: &RaftCluster, lo
     })
 }
 
+/// The restores that are to fill keyspaces of this cluster, or have tried to. Tests and rollbacks are none.
+async fn first_loads(context: &Context, cluster: &RaftCluster) -> Result<Vec<RaftRestore>, Error> {
+    let restores: Api<DeserializeGuard<RaftRestore>> = Api::namespaced(context.client.clone(), &namespace_of(cluster));
+    let listed = restores.list(&ListParams::default()).await;
+    let listed = listed.map_err(Error::kube("list each RaftRestore"))?.items.into_iter();
+    let is_meant = |restore: &RaftRestore| {
+        let spec = &restore.spec;
+        let is_unbound_or_own = restore
+            .bound_to()
+            .is_none_or(|uid| cluster.uid().as_deref() == Some(uid));
+        spec.cluster_ref.name == cluster.name_any() && is_unbound_or_own && !spec.test && spec.replace.is_none()
+    };
+    Ok(listed.filter_map(|restore| restore.0.ok()).filter(is_meant).collect())
+}
+
+fn awaits(restores: &[RaftRestore], keyspace: &str) -> bool {
+    restores
+        .iter()
+        .any(|restore| restore.is_open() && restore.spec.keyspace == keyspace)
+}
+
+/// Whether a new cluster is to refuse clients from its first moment, because keys are due for `default`.
+pub(crate) async fn is_born_closed(context: &Context, cluster: &RaftCluster) -> Result<bool, Error> {
+    Ok(cluster.spec.restore_from.is_some() || awaits(&first_loads(context, cluster).await?, DEFAULT_KEYSPACE))
+}
+
 /// The restore of all keyspaces that the cluster was created with, unless it had ended before the layout was declared.
 async fn cluster_restore(
     context: &Context,
@@ -204,13 +232,21 @@ async fn cluster_restore(
 }
 
 /// The restores that concern a layout whose keyspace does not serve. `has_closed_keyspace`: that one or `default` waits for its keys.
+/// `is_new`: it does not exist yet.
 pub(crate) async fn pending_restores(
     context: &Context,
     layout: &ShardLayout,
     cluster: &RaftCluster,
     has_closed_keyspace: bool,
+    is_new: bool,
 ) -> Result<PendingLoads, Error> {
-    let cluster_declares_restore = cluster.spec.restore_from.is_some();
+    let declared = if is_new {
+        first_loads(context, cluster).await?
+    } else {
+        Vec::new()
+    };
+    let cluster_declares_restore =
+        cluster.spec.restore_from.is_some() || declared.iter().any(|restore| restore.spec.all_keyspaces);
     // Otherwise there is none, and a thousand new layouts need not ask.
     let of_cluster = if cluster_declares_restore || has_closed_keyspace {
         cluster_restore(context, cluster, layout).await?
@@ -227,7 +263,7 @@ pub(crate) async fn pending_restores(
             no_login_needed: spec.no_login_needed,
             pod_template: spec.pod_template,
         }),
-        awaits_import: false,
+        awaits_order: awaits(&declared, &layout.spec.keyspace),
     })
 }
 

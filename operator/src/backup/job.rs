@@ -32,6 +32,8 @@ pub(super) const STATUS_PORT: u16 = 2382;
 const REPORT: (&str, &str) = ("ALTHING_REPORT", "/dev/termination-log");
 /// Where the program notes how far it is, so that it goes on there after a crash.
 const STATE: (&str, &str) = ("XDG_STATE_HOME", "/state");
+/// Names the writer of backups, whose retention deletes only its own.
+const WRITER: &str = "ALTHING_BACKUP_WRITER";
 pub(crate) const CERTIFICATES: &str = "/etc/althing-tls";
 const KEY: &str = "/etc/althing-backup";
 const S3_AUTHORITIES: &str = "/etc/althing-s3";
@@ -47,8 +49,8 @@ const TRIES: i32 = 4;
 const FULL_HOURS: u32 = 8760;
 /// Seconds after which a backup or restore has failed. It would take terabytes to need a day.
 const DEADLINE: i64 = 86_400;
-/// An annotation by which the cluster autoscaler leaves a pod where it is: another one would begin anew.
-const STAY: (&str, &str) = ("cluster-autoscaler.kubernetes.io/safe-to-evict", "false");
+/// The annotation that tells the cluster autoscaler whether it may move a pod. Only a continuous backup goes on where it stopped.
+const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 
 /// Linux allows 128 KiB for one argument, and a member's URL has up to 175 bytes.
 const MEMBERS_PER_FLAG: usize = 256;
@@ -64,6 +66,8 @@ pub(crate) struct Details {
     pub(crate) user_secret: Option<String>,
     /// What is kept in the storage afterwards.
     pub(crate) keep: Option<BackupRetention>,
+    /// Whose backups it saves, and may delete.
+    pub(crate) writer: Option<String>,
     /// Flags that say what to restore.
     pub(crate) point: Vec<String>,
     /// Whether a restore saves and replaces a keyspace that serves.
@@ -102,7 +106,14 @@ pub(super) fn job(
         variables: variables(details),
         volumes: volumes(wanted, &details.storage, has_tls),
     };
-    job_of(name, owner, command, details, cluster, settings)
+    let mut details = details.clone();
+    if wanted.work == Work::Follow {
+        let annotations = &mut details.pod_template.annotations;
+        annotations
+            .entry(SAFE_TO_EVICT.to_owned())
+            .or_insert_with(|| "true".to_owned());
+    }
+    job_of(name, owner, command, &details, cluster, settings)
 }
 
 /// What a Job runs.
@@ -197,7 +208,7 @@ pub(crate) fn job_of(
         ..ObjectMeta::default()
     };
     let template = &details.pod_template;
-    let stay = (!follows).then(|| (STAY.0.to_owned(), STAY.1.to_owned()));
+    let stay = [(SAFE_TO_EVICT.to_owned(), "false".to_owned())];
     let azure = details.storage.azure.iter().filter(|azure| azure.secret_name.is_none());
     let identity = azure.map(|_| (AZURE_IDENTITY.0.to_owned(), AZURE_IDENTITY.1.to_owned()));
     let mut pod_metadata = ObjectMeta {
@@ -333,6 +344,7 @@ pub(crate) fn variables(details: &Details) -> Vec<EnvVar> {
             .iter()
             .flat_map(|secret| login_variables("ETCDCTL_USER", secret)),
     );
+    variables.extend(details.writer.iter().map(|writer| plain(WRITER, writer)));
     variables
 }
 
@@ -511,6 +523,7 @@ mod tests {
             storage: serde_json::from_value(storage).expect("a storage"),
             user_secret: Some("root-user".into()),
             keep: Some(BackupRetention::default()),
+            writer: Some("schedule/shop/daily".into()),
             point: vec![],
             replaces: false,
             all_keyspaces: false,
@@ -572,6 +585,7 @@ mod tests {
                 "USERNAME=root-user/username",
                 "PASSWORD=root-user/password",
                 "ETCDCTL_USER=$(USERNAME):$(PASSWORD)",
+                "ALTHING_BACKUP_WRITER=schedule/shop/daily",
             ]
         );
     }
@@ -655,6 +669,26 @@ mod tests {
         let arguments = arguments(&wanted, &Details::default(), &cluster, true);
         assert!(arguments.iter().all(|argument| argument.len() < 128 << 10));
         assert_eq!(arguments.concat().matches(":2381").count(), 1000);
+    }
+
+    #[test]
+    fn the_autoscaler_may_evict_a_continuous_backup_but_no_other_endless_job() {
+        let cluster = raw(json!({"members": 3, "version": "0.1.0", "storage": {"size": "1Gi"}}));
+        let migrate = JobCommand {
+            work: Work::Follow,
+            arguments: vec!["migrate".to_owned()],
+            variables: Vec::new(),
+            volumes: Vec::new(),
+        };
+        let (owner, settings) = (OwnerReference::default(), Settings::parse_from(["althing-operator"]));
+        let migration = job_of("blue".into(), owner, migrate, &Details::default(), &cluster, &settings);
+        let follower = built(Work::Follow, json!({"s3": {"bucket": "backups"}}), "Disabled");
+        for (job, is_safe) in [(migration.expect("a Job"), "false"), (follower, "true")] {
+            assert_eq!(
+                json!(job)["spec"]["template"]["metadata"]["annotations"][SAFE_TO_EVICT],
+                is_safe
+            );
+        }
     }
 
     #[test]

@@ -18,7 +18,9 @@ use std::time::Duration;
 use althing_admin::ProblemReason;
 use althing_admin::client::AdminError;
 use althing_admin::tenants::KeyspaceQuery;
-use althing_crds::{BackupRunStatus, KeyspaceReplacement, RaftBackup, RaftRestore, RestorableWindow, names};
+use althing_crds::{
+    BackupRunStatus, KeyspaceReplacement, RaftBackup, RaftBackupSchedule, RaftRestore, RestorableWindow, names,
+};
 use althing_plan::Reason;
 use althing_plan::backup::run::{self, COMPLETE, FAILED, Finalizer, JobSeen, RunState, RunStep, Wanted, Work};
 use althing_plan::status::conditions;
@@ -92,6 +94,11 @@ pub(crate) trait Run:
         matches!(phase, Some(COMPLETE | FAILED))
     }
 
+    /// Whether it is a continuous backup that has reported saved changes. Without a report it is interrupted from then on.
+    fn has_followed(&self) -> bool {
+        self.wanted().work == Work::Follow && self.run_status().is_some_and(|status| status.restorable.is_some())
+    }
+
     /// The operator's finalizer on it.
     fn finalizer(&self) -> Finalizer {
         let mut finalizers = self.meta().finalizers.iter().flatten();
@@ -123,7 +130,7 @@ impl Run for RaftBackup {
                 Work::Backup
             },
             cluster: self.spec.cluster_ref.name.clone(),
-            keyspace: self.spec.keyspace.clone(),
+            keyspace: self.spec.only_keyspace().unwrap_or(names::DEFAULT_KEYSPACE).to_owned(),
             saved_keyspace: None,
         }
     }
@@ -135,13 +142,27 @@ impl Run for RaftBackup {
             keep: self.spec.keep.clone(),
             point: Vec::new(),
             replaces: false,
-            all_keyspaces: self.spec.all_keyspaces,
+            all_keyspaces: self.spec.only_keyspace().is_none(),
+            writer: Some(writer(self)),
             pod_template: self.spec.pod_template.clone().unwrap_or_default(),
         }
     }
 
     fn run_status(&self) -> Option<&BackupRunStatus> {
         self.status.as_ref()
+    }
+}
+
+/// Whose backups these are in the storage. A person may have copied a schedule's backup with its label, so the owner decides.
+fn writer(backup: &RaftBackup) -> String {
+    let namespace = namespace_of(backup);
+    let mut owners = backup.owner_references().iter();
+    match owners.find(|owner| owner.kind == RaftBackupSchedule::kind(&())) {
+        Some(schedule) => format!("schedule/{namespace}/{}", schedule.name),
+        None => {
+            let series = backup.annotations().get(names::ANNOTATION_BACKUP_SERIES).cloned();
+            format!("backup/{namespace}/{}", series.unwrap_or_else(|| backup.name_any()))
+        }
     }
 }
 
@@ -190,6 +211,7 @@ impl Run for RaftRestore {
             storage: spec.storage.clone(),
             user_secret: None,
             keep: None,
+            writer: None,
             replaces: spec.replace.is_some(),
             all_keyspaces: spec.all_keyspaces,
             pod_template: spec.pod_template.clone().unwrap_or_default(),
@@ -233,7 +255,7 @@ async fn reconcile_run<K: Run>(guarded: &DeserializeGuard<K>, context: &Context)
     if let Some(message) = void_because(context, &raw, &world) {
         if world.observed.job != JobSeen::Absent {
             // It finds its cluster by name.
-            stop(context, &raw).await?;
+            stop(context, &raw, DeleteParams::foreground()).await?;
         }
         world.observed.job = JobSeen::Failed { message };
     }
@@ -255,7 +277,11 @@ async fn reconcile_run<K: Run>(guarded: &DeserializeGuard<K>, context: &Context)
         Some(step) => take(context, &raw, &wanted, &world, step).await?,
         None => None,
     };
-    let state = refused.unwrap_or(planned.state);
+    let mut state = refused.unwrap_or(planned.state);
+    if raw.has_followed() && matches!(state, RunState::Running { .. }) {
+        let message = "no change is saved until its next pod works".to_owned();
+        state = RunState::Troubled { message };
+    }
     let has_step = planned.step.is_some() && !matches!(state, RunState::Waiting { .. });
     // An object that is being deleted may be gone after a step, so its status only says what it waits for.
     if !has_step || world.observed.finalizer != Finalizer::Awaited {
@@ -265,9 +291,12 @@ async fn reconcile_run<K: Run>(guarded: &DeserializeGuard<K>, context: &Context)
         world.written.outlives_program || matches!(world.observed.job, JobSeen::Starting | JobSeen::Running { .. });
     if goes_on && matches!(state, RunState::Complete(_) | RunState::Failed { .. }) {
         // Its pod would try again, or keep the backups' volume for a day.
-        stop(context, &raw).await?;
+        stop(context, &raw, DeleteParams::foreground()).await?;
+    } else if world.written.is_node_lost {
+        // Kubernetes would wait five minutes for the node. The next Job does not wait for a pod whose end no kubelet confirms.
+        stop(context, &raw, DeleteParams::background()).await?;
     }
-    Ok(Action::requeue(if has_step {
+    Ok(Action::requeue(if has_step || world.written.is_node_lost {
         SOON
     } else {
         next_look(&state, world.observed.job == JobSeen::Starting)
@@ -385,7 +414,7 @@ async fn take<K: Run>(
         }
         RunStep::Drop => world.admin.at(leader()?).drop_keyspace(&wanted.keyspace).await,
         RunStep::Stop => {
-            stop(context, raw).await?;
+            stop(context, raw, DeleteParams::foreground()).await?;
             Ok(())
         }
         RunStep::AddFinalizer | RunStep::RemoveFinalizer => {
@@ -496,11 +525,11 @@ async fn start<K: Run>(
     }
 }
 
-/// Deletes the Job. It stays until its pods are gone, so no program works once it is absent.
-async fn stop<K: Run>(context: &Context, raw: &K) -> Result<(), Error> {
+/// Deletes the Job. In the foreground, it stays until its pods are gone, so no program works once it is absent.
+async fn stop<K: Run>(context: &Context, raw: &K, how: DeleteParams) -> Result<(), Error> {
     let name = observe::job_name(raw);
     let jobs: Api<Job> = Api::namespaced(context.client.clone(), &namespace_of(raw));
-    match jobs.delete(&name, &DeleteParams::foreground()).await {
+    match jobs.delete(&name, &how).await {
         Ok(_) => Ok(()),
         Err(error) if is_not_found(&error) => Ok(()),
         Err(error) => Err(Error::kube(format!("delete Job {name}"))(error)),
@@ -533,6 +562,13 @@ fn status(
     };
     let phase = state.word();
     let written = &world.written.report;
+    // A follower that does not report has still saved what it reported last.
+    let (keyspace_ids, conflict) = if written.keyspace_ids.is_empty() && phase != COMPLETE && phase != FAILED {
+        (old.keyspace_ids.clone(), old.conflict.clone())
+    } else {
+        let ids = written.keyspace_ids.iter().copied().map(i64::from);
+        (ids.collect(), written.conflict.clone())
+    };
     let time = |seconds: Option<u64>| Timestamp::from_second(seconds?.cast_signed()).ok().map(Time);
     BackupRunStatus {
         observed_generation: generation,
@@ -550,8 +586,8 @@ fn status(
             .or_else(|| old.restorable.clone()),
         // Kubernetes deletes the pod of a Job that has failed.
         history: written.history.clone().or_else(|| old.history.clone()),
-        conflict: written.conflict.clone(),
-        keyspace_ids: written.keyspace_ids.iter().copied().map(i64::from).collect(),
+        conflict,
+        keyspace_ids,
         changes: report.and_then(|report| report.changes),
         bytes: report.and_then(|report| report.bytes),
     }

@@ -55,10 +55,14 @@ pub(super) struct ObservedRun {
 /// What the program of a Job has said.
 #[derive(Default)]
 pub(crate) struct JobOutput {
-    /// JobOutput when it has done its work; a follower serves it meanwhile.
+    /// Written when it has done its work; a follower serves it meanwhile.
     pub(crate) report: TransferReport,
     /// The program has ended for good, and its Job has not.
     pub(super) outlives_program: bool,
+    /// It follows, and the node of its pod is lost.
+    pub(super) is_node_lost: bool,
+    /// It follows, and its pod runs, but does not say how far it is.
+    is_silent: bool,
 }
 
 /// The name of the object's Job.
@@ -161,7 +165,9 @@ fn predates_restore<K: Run>(restores: &[RaftRestore], raw: &K, cluster: &RaftClu
 
 /// Asks a follower how far it is. A NetworkPolicy may prevent that, and it saves all the same.
 async fn progress(admin: &AdminConnector, pods: &[Pod]) -> Option<TransferReport> {
-    let mut statuses = pods.iter().filter_map(|pod| pod.status.as_ref());
+    // One that is being deleted may be on a lost node, beside its successor.
+    let present = pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
+    let mut statuses = present.filter_map(|pod| pod.status.as_ref());
     let running = statuses.find(|status| status.phase.as_deref() == Some("Running"))?;
     let address = SocketAddr::new(running.pod_ip.as_ref()?.parse().ok()?, STATUS_PORT);
     admin.at(&format!("http://{address}")).get("/").await.ok()
@@ -183,13 +189,13 @@ pub(super) async fn job<K: Run>(
     let Some(job) = job.filter(is_ours) else {
         return Ok((JobSeen::Absent, JobOutput::default()));
     };
-    job_state(
-        context,
-        &job,
-        (raw.wanted().work == Work::Follow).then_some(admin),
-        last_trouble(raw),
-    )
-    .await
+    let follower = (raw.wanted().work == Work::Follow).then_some(admin);
+    let (seen, output) = job_state(context, &job, follower, last_trouble(raw)).await?;
+    if output.is_silent && raw.has_followed() {
+        let trouble = format!("the pod of Job {name} no longer answers on port {STATUS_PORT}; its node may be lost");
+        return Ok((JobSeen::Running { trouble: Some(trouble) }, output));
+    }
+    Ok((seen, output))
 }
 
 /// How a Job is, and its report. `follower` asks one that serves its progress.
@@ -217,15 +223,25 @@ pub(crate) async fn job_state(
             .all(|owner| Some(&owner.uid) == job.metadata.uid.as_ref())
     });
     if let Some(admin) = follower.filter(|_| works) {
-        let report = progress(admin, &pods).await.unwrap_or_default();
-        let trouble = report.failure.clone();
-        return Ok((
-            JobSeen::Running { trouble },
-            JobOutput {
-                report,
-                outlives_program: false,
-            },
-        ));
+        let report = progress(admin, &pods).await;
+        let output = JobOutput {
+            is_silent: report.is_none(),
+            report: report.unwrap_or_default(),
+            ..JobOutput::default()
+        };
+        let trouble = output.report.failure.clone();
+        return Ok((JobSeen::Running { trouble }, output));
+    }
+    if follower.is_some()
+        && end.is_none()
+        && let Some(node) = pods.iter().find_map(lost_node)
+    {
+        let trouble = Some(format!("node {node} is lost, so its Job begins anew on another"));
+        let output = JobOutput {
+            is_node_lost: true,
+            ..JobOutput::default()
+        };
+        return Ok((JobSeen::Running { trouble }, output));
     }
     let said = last_words(&pods);
     let written = parse(said.as_deref());
@@ -259,6 +275,7 @@ pub(crate) async fn job_state(
         JobOutput {
             report: written,
             outlives_program: has_ended,
+            ..JobOutput::default()
         },
     ))
 }
@@ -311,6 +328,15 @@ fn outlives_program(pod: &Pod) -> bool {
     }
     // One that is being deleted, as by a drain, gets a successor.
     has_ended && has_sidecar && pod.metadata.deletion_timestamp.is_none()
+}
+
+/// The pod's node, if that is lost. Kubernetes then marks the pod as not ready, and no kubelet says the same of its containers.
+fn lost_node(pod: &Pod) -> Option<&str> {
+    let (spec, conditions) = (pod.spec.as_ref()?, pod.status.as_ref()?.conditions.as_ref()?);
+    let has = |kind: &str, status: &str| conditions.iter().any(|one| one.type_ == kind && one.status == status);
+    let is_gated = spec.readiness_gates.as_ref().is_some_and(|gates| !gates.is_empty());
+    let is_lost = has("ContainersReady", "True") && has("Ready", "False") && !is_gated;
+    spec.node_name.as_deref().filter(|_| is_lost)
 }
 
 /// Whether the program has ended well in one of its tries.

@@ -134,7 +134,14 @@ async fn reconcile_schedule(
     if let Some(conflict) = conflict.filter(|_| !Work::ALL.iter().any(|work| is_failing(&schedule, &runs, *work))) {
         planned = planned.degraded(Reason::SharedLocation, conflict);
     }
-    let restorable = coverage::window(made(&backups, raw).filter(|run| !is_elsewhere(*run, raw)));
+    let unedited = raw
+        .status
+        .as_ref()
+        .filter(|old| old.observed_generation == raw.meta().generation);
+    let restorable = coverage::window(
+        made(&backups, raw).filter(|run| !is_elsewhere(*run, raw)),
+        unedited.and_then(|old| old.restorable.as_ref()),
+    );
     backups.retain(|backup| backup.spec.cluster_ref.name == *name && !is_of_earlier_cluster(backup, uid));
     if let ObservedMap::Layout(map) = &layout {
         judge_tenants(context, raw, map, &tenants, &backups).await?;
@@ -251,7 +258,7 @@ fn conflict<'a>(backups: impl Iterator<Item = &'a RaftBackup>) -> Option<&'a str
 fn schedule(raw: &RaftBackupSchedule, layout: &ObservedMap) -> Schedule {
     let seconds = |seconds: i32| Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
     let keyspaces = match layout {
-        ObservedMap::Layout(map) if raw.spec.all_keyspaces => {
+        ObservedMap::Layout(map) if raw.spec.only_keyspace().is_none() => {
             u32::try_from(map.keyspaces.len()).unwrap_or(u32::MAX).max(1)
         }
         ObservedMap::Layout(_) | ObservedMap::NoLeader => 1,
@@ -291,13 +298,18 @@ async fn layout(context: &Context, cluster: Option<&RaftCluster>) -> Result<(Obs
     Ok((seen, tenants))
 }
 
+/// The one keyspace that is saved, or `default`, which stands for all.
+fn first_keyspace(raw: &RaftBackupSchedule) -> &str {
+    raw.spec.only_keyspace().unwrap_or(names::DEFAULT_KEYSPACE)
+}
+
 /// The cluster, which counts as not bootstrapped while what is to be saved is being restored.
 fn with_data(cluster: &RaftCluster, layout: &ObservedMap, raw: &RaftBackupSchedule, is_new: bool) -> ClusterSeen {
     let restores = cluster.spec.restore_from.is_some();
     let mut seen = cluster_seen(cluster);
     seen.bootstrapped &= !match layout {
         ObservedMap::Layout(map) => {
-            is_loading(&map.keyspaces, &raw.spec.keyspace)
+            is_loading(&map.keyspaces, first_keyspace(raw))
                 || (restores && is_loading(&map.keyspaces, names::DEFAULT_KEYSPACE))
         }
         ObservedMap::NoLeader => restores && is_new,
@@ -312,8 +324,8 @@ fn tested_keyspace<'a>(
     backups: &[RaftBackup],
     tests: &[RaftRestore],
 ) -> &'a str {
-    let (true, ObservedMap::Layout(map)) = (raw.spec.all_keyspaces, layout) else {
-        return &raw.spec.keyspace;
+    let (None, ObservedMap::Layout(map)) = (raw.spec.only_keyspace(), layout) else {
+        return first_keyspace(raw);
     };
     let passed = made(tests, raw).filter(|test| test.has_ended() && last_trouble(*test).is_none());
     let last = passed.max_by_key(|test| test.creation_timestamp());
@@ -325,7 +337,7 @@ fn tested_keyspace<'a>(
     let next = saved
         .map(|keyspace| &keyspace.name)
         .min_by_key(|name| (Some(*name) <= last, *name));
-    next.unwrap_or(&raw.spec.keyspace)
+    next.map_or(names::DEFAULT_KEYSPACE, String::as_str)
 }
 
 async fn list<K: Run>(context: &Context, namespace: &str) -> Result<Vec<K>, Error> {
@@ -353,8 +365,8 @@ fn is_of_earlier_cluster<K: Run>(run: &K, uid: Option<&str>) -> bool {
 fn is_elsewhere<K: Run>(run: &K, raw: &RaftBackupSchedule) -> bool {
     let (wanted, spec) = (run.wanted(), &raw.spec);
     let is_other = wanted.cluster != spec.cluster_ref.name
-        || wanted.keyspace != spec.keyspace
-        || run.details().all_keyspaces != spec.all_keyspaces;
+        || wanted.keyspace != first_keyspace(raw)
+        || run.details().all_keyspaces != spec.only_keyspace().is_none();
     // A test has a cluster and a keyspace of its own.
     run.details().storage != spec.storage || (is_other && !wanted.work.loads())
 }
@@ -454,7 +466,7 @@ fn backup(raw: &RaftBackupSchedule, work: Work, now: Duration) -> RaftBackup {
             user_secret_name: spec.user_secret_name.clone(),
             storage: spec.storage.clone(),
             continuous,
-            all_keyspaces: spec.all_keyspaces,
+            all_keyspaces: spec.only_keyspace().is_none(),
             pod_template: spec.pod_template.clone(),
             keep: (!continuous).then(|| spec.keep.clone()),
         },
@@ -519,7 +531,7 @@ mod tests {
 
     fn test_every(all_keyspaces: bool, test: &Value, keyspaces: u32) -> Option<u64> {
         let spec = json!({
-            "clusterRef": {"name": "orders"}, "storage": {"s3": {"bucket": "b"}}, "allKeyspaces": all_keyspaces, "test": test,
+            "clusterRef": {"name": "orders"}, "storage": {"s3": {"bucket": "b"}}, "keyspace": (!all_keyspaces).then_some("default"), "test": test,
         });
         let raw = RaftBackupSchedule::new("daily", serde_json::from_value(spec).unwrap());
         let keyspace = |id| {

@@ -26,7 +26,7 @@ pub(super) fn judge(keyspace: &KeyspaceStatus, backups: &[RaftBackup], followers
     let (mut starts, mut ends, mut failures, mut pruned) = (Vec::new(), Vec::new(), Vec::new(), None);
     for backup in backups
         .iter()
-        .filter(|one| one.spec.all_keyspaces || one.spec.keyspace == keyspace.name)
+        .filter(|one| one.spec.only_keyspace().is_none_or(|only| only == keyspace.name))
     {
         let (name, Some(status)) = (backup.name_any(), &backup.status) else {
             continue;
@@ -39,7 +39,7 @@ pub(super) fn judge(keyspace: &KeyspaceStatus, backups: &[RaftBackup], followers
             }
         } else if let Some(window) = status.restorable.as_ref().filter(|_| covers(backup, keyspace)) {
             // The window of a whole cluster may begin before this tenant did.
-            let is_own = !backup.spec.all_keyspaces;
+            let is_own = backup.spec.only_keyspace().is_some();
             starts.push(
                 window
                     .from

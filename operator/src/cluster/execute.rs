@@ -12,6 +12,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{DeleteParams, PostParams};
 use kube::{Api, ResourceExt};
 
+use crate::backup::initial;
 use crate::cluster::apply::{exactly, namespace};
 use crate::cluster::observe::ObservedCluster;
 use crate::cluster::outcome::Outcome;
@@ -102,9 +103,9 @@ impl Executor<'_> {
                     cluster_id: cluster_id.clone(),
                 };
                 let (admin, url) = (&self.world.admin, self.url(*ordinal)?);
-                if self.raw.spec.restore_from.is_some() {
+                if initial::is_born_closed(self.context, self.raw).await? {
                     let response = admin.at(url).post(BOOTSTRAP_LOADING_PATH, &request).await;
-                    self.node("bootstrap the cluster for spec.restoreFrom", response)
+                    self.node("bootstrap the cluster for its restore", response)
                 } else {
                     self.node("bootstrap the cluster", admin.at(url).bootstrap(&request).await)
                 }

@@ -536,11 +536,12 @@ impl<'a> LayoutTurn<'a> {
             return Ok(PendingLoads::default());
         };
         let has_closed_keyspace = map.keyspaces.iter().any(|keyspace| keyspace.loading);
-        let mut loads = pending_restores(self.context, &self.raw, cluster, has_closed_keyspace).await?;
-        if self.keyspace().is_none() {
+        let is_new = self.keyspace().is_none();
+        let mut loads = pending_restores(self.context, &self.raw, cluster, has_closed_keyspace, is_new).await?;
+        if is_new {
             let open =
                 crate::migration::open_migrations(self.context, &namespace_of(&self.raw), &self.layout.name).await?;
-            loads.awaits_import = open.iter().any(|one| one.spec.from_etcd.is_some());
+            loads.awaits_order |= open.iter().any(|one| one.spec.from_etcd.is_some());
         }
         Ok(loads)
     }

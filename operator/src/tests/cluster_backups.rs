@@ -5,7 +5,7 @@ use althing_crds::RaftBackup;
 use serde_json::{Value, json};
 
 use super::backups::{declare, degraded, end, keyspaces, phase, reconcile_restore, settled};
-use super::harness::Harness;
+use super::harness::{Harness, spec};
 
 fn change(harness: &Harness, keyspace: &str, change: impl FnOnce(&mut KeyspaceRequest)) {
     let mut group = harness.members.0.lock();
@@ -128,7 +128,7 @@ async fn a_job_gets_its_pod_template_and_the_settings_of_its_cloud() {
     assert_eq!(container["resources"], template["resources"]);
     assert_eq!(container["args"][1], "gs://backups/shop");
     assert_eq!(container["env"][2]["valueFrom"]["secretKeyRef"]["name"], "google");
-    assert_eq!(container["env"][3], template["env"][0]);
+    assert_eq!(container["env"][4], template["env"][0]);
 
     let azure = json!({"azure": {"account": "shop", "container": "backups", "secretName": "azure"}});
     back_up(&mut harness, "azure", json!({"storage": azure})).await;
@@ -155,7 +155,7 @@ async fn a_schedule_names_unsaved_keyspaces_and_survives_a_wrong_time_zone() {
     let mut harness = settled(214).await;
     harness.declare("blue", 0, json!({"keyspace": "blue"}));
     harness.settle_layout("blue").await;
-    let spec = json!({"cron": "30 2 * * *", "timeZone": "Berlin"});
+    let spec = json!({"keyspace": "default", "cron": "30 2 * * *", "timeZone": "Berlin"});
     declare(&harness, "raftbackupschedules", "RaftBackupSchedule", "daily", spec);
     harness.reconcile_schedule("daily").await.unwrap();
     assert!(degraded(&harness, "raftbackupschedules", "daily").contains("spec.timeZone"));
@@ -315,4 +315,73 @@ async fn a_schedule_is_degraded_while_another_cluster_writes_to_its_storage() {
         degraded(&harness, "raftbackupschedules", "daily"),
         r#""SharedLocation": "cluster b writes too""#
     );
+}
+
+#[tokio::test]
+async fn the_shortest_schedule_saves_all_keyspaces_and_each_job_names_its_writer() {
+    let mut harness = settled(218).await;
+    declare(
+        &harness,
+        "raftbackupschedules",
+        "RaftBackupSchedule",
+        "daily",
+        json!({}),
+    );
+    harness.reconcile_schedule("daily").await.unwrap();
+    let full = harness.names("raftbackups").remove(0);
+    harness.reconcile_run::<RaftBackup>("raftbackups", &full).await.unwrap();
+    back_up(&mut harness, "once", json!({})).await;
+    back_up(&mut harness, "stored", json!({"keyspace": "default"})).await;
+    for (name, flag, writer) in [
+        (full.as_str(), "--all-keyspaces", "schedule/shop/daily"),
+        ("once", "--all-keyspaces", "backup/shop/once"),
+        ("stored", "--keyspace=default", "backup/shop/stored"),
+    ] {
+        let container = &harness.object("jobs", &format!("{name}-backup"))["spec"]["template"]["spec"]["containers"][0];
+        assert!(
+            container["args"].as_array().unwrap().contains(&json!(flag)),
+            "{container}"
+        );
+        assert_eq!(
+            container["env"][2],
+            json!({"name": "ALTHING_BACKUP_WRITER", "value": writer})
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_cluster_is_born_closed_for_a_restore_that_waits_and_its_tenants_wait_too() {
+    for (net, phase, is_closed) in [(219, "Waiting", true), (164, "Complete", false)] {
+        let mut harness = Harness::new(net, spec(1)).await;
+        declare(
+            &harness,
+            "raftrestores",
+            "RaftRestore",
+            "all",
+            json!({"allKeyspaces": true}),
+        );
+        harness.edit("raftrestores", "all", |all| all["status"] = json!({"phase": phase}));
+        harness.declare("blue", 0, json!({"keyspace": "blue"}));
+        harness.reconcile_times(12).await;
+        change(&harness, "default", |request| assert_eq!(request.loading, is_closed));
+        harness.reconcile_layout("blue").await.unwrap();
+        assert_eq!(keyspaces(&harness) == ["default"], is_closed);
+    }
+}
+
+#[tokio::test]
+async fn a_tenant_is_created_closed_for_a_restore_that_waits() {
+    let mut harness = settled(165).await;
+    declare(
+        &harness,
+        "raftrestores",
+        "RaftRestore",
+        "past",
+        json!({"keyspace": "blue"}),
+    );
+    for (name, is_closed) in [("blue", true), ("green", false)] {
+        harness.declare(name, 0, json!({"keyspace": name}));
+        harness.reconcile_layout(name).await.unwrap();
+        change(&harness, name, |request| assert_eq!(request.loading, is_closed));
+    }
 }

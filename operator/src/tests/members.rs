@@ -102,6 +102,7 @@ impl Members {
             let router = Router::new()
                 .route("/v1/status", get(status))
                 .route("/v1/bootstrap", post(bootstrap))
+                .route(althing_admin::load::BOOTSTRAP_LOADING_PATH, post(bootstrap_loading))
                 .route("/v1/recovery", post(recover))
                 .route("/v1/members", get(list).post(add))
                 .route("/v1/members/{id}", delete(remove))
@@ -285,6 +286,19 @@ async fn bootstrap(State(here): State<Here>, Json(request): Json<BootstrapReques
         group.index = 1;
     }
     done()
+}
+
+async fn bootstrap_loading(State(here): State<Here>, request: Json<BootstrapRequest>) -> Answer {
+    let answer = bootstrap(State(here.clone()), request).await;
+    let mut group = here.members.0.lock();
+    group
+        .layout
+        .keyspaces
+        .get_mut("default")
+        .expect("it is born")
+        .request
+        .loading = true;
+    answer
 }
 
 /// The member agrees. Its restart takes longer than any test.

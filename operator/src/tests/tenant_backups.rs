@@ -58,17 +58,8 @@ async fn one_tenants_failure_neither_marks_the_others_nor_stops_their_window() {
     assert!(green["failure"].is_string() && green["restorable"].is_null(), "{green}");
     assert!(degraded(&harness, "raftbackupschedules", "daily").contains("green is down"));
 
-    let address = Members::address(189, 9);
     let progress = json!({"failure": "no leader", "until": 600, "keyspaces": {"2": {"until": 600}, "3": {"failure": "no leader"}}});
-    let listener = tokio::net::TcpListener::bind((address.as_str(), 2382)).await.unwrap();
-    let routes = Router::new().route("/", get(move || std::future::ready(Json(progress.clone()))));
-    tokio::spawn(axum::serve(listener, routes).into_future());
-    let metadata = json!({"name": "follower", "labels": {"batch.kubernetes.io/job-name": job}});
-    harness.foreign(
-        "pods",
-        json!({"metadata": metadata, "status": {"phase": "Running", "podIP": address}}),
-    );
-    harness.edit("jobs", &job, |job| job["status"] = json!({"ready": 1}));
+    follow(&harness, 189, &job, progress).await;
     assert_eq!(
         backups(&mut harness).await,
         [healthy("1970-01-01T00:10:00Z"), json!({"failure": "no leader"})]
@@ -103,4 +94,80 @@ async fn a_recreated_schedule_adopts_its_continuous_backup_and_that_replaces_its
     {
         assert_eq!(pair[1]["ownerReferences"][0]["uid"], pair[0]["uid"]);
     }
+}
+
+/// Lets the Job's pod run on node n2, where it reports this.
+async fn follow(harness: &Harness, net: u8, job: &str, progress: Value) {
+    let address = Members::address(net, 9);
+    let listener = tokio::net::TcpListener::bind((address.as_str(), 2382)).await.unwrap();
+    let routes = Router::new().route("/", get(move || std::future::ready(Json(progress.clone()))));
+    tokio::spawn(axum::serve(listener, routes).into_future());
+    let owner = json!({"apiVersion": "batch/v1", "kind": "Job", "name": job, "uid": harness.object("jobs", job)["metadata"]["uid"]});
+    let metadata =
+        json!({"name": "follower", "labels": {"batch.kubernetes.io/job-name": job}, "ownerReferences": [owner]});
+    let status = json!({"phase": "Running", "podIP": address});
+    harness.foreign(
+        "pods",
+        json!({"metadata": metadata, "spec": {"nodeName": "n2", "containers": []}, "status": status}),
+    );
+    harness.edit("jobs", job, |job| job["status"] = json!({"ready": 1}));
+}
+
+/// After a turn of the follower and its schedule: why that is degraded, and the end of its window.
+async fn schedule_after(harness: &mut Harness, follower: &str) -> (String, Value) {
+    harness
+        .reconcile_run::<RaftBackup>("raftbackups", follower)
+        .await
+        .unwrap();
+    harness.reconcile_schedule("daily").await.unwrap();
+    let until = harness.object("raftbackupschedules", "daily")["status"]["restorable"]["until"].clone();
+    (degraded(harness, "raftbackupschedules", "daily"), until)
+}
+
+#[tokio::test]
+async fn a_follower_whose_node_is_lost_gets_a_new_job_at_once_and_is_never_called_backed_up_meanwhile() {
+    let mut harness = settled(163).await;
+    let follower = partly_saved(&mut harness).await;
+    let (job, full) = (format!("{follower}-backup"), harness.names("raftbackups").remove(1));
+    harness.edit("raftbackups", &full, |full| {
+        (full["status"]["phase"], full["status"]["conditions"]) = (json!("Complete"), json!([]));
+    });
+    let progress = json!({"keyspaceIds": [2], "until": 600, "keyspaces": {"2": {"from": 60, "until": 600}}});
+    follow(&harness, 163, &job, progress).await;
+    let until = json!("1970-01-01T00:10:00Z");
+    assert_eq!(
+        schedule_after(&mut harness, &follower).await,
+        (String::new(), until.clone())
+    );
+
+    harness.edit("pods", "follower", |pod| {
+        pod["status"]["podIP"] = json!(Members::address(163, 10))
+    });
+    let (why, _) = schedule_after(&mut harness, &follower).await;
+    assert!(why.contains("no longer answers"), "{why}");
+
+    let first = harness.object("jobs", &job)["metadata"]["uid"].clone();
+    harness.edit("jobs", &job, |job| job["status"] = json!({"ready": 0}));
+    harness.edit("pods", "follower", |pod| {
+        pod["status"]["conditions"] =
+            json!([{"type": "ContainersReady", "status": "True"}, {"type": "Ready", "status": "False"}]);
+    });
+    for expected in [
+        "node n2 is lost",
+        "until its next pod works",
+        "until its next pod works",
+    ] {
+        let (why, told) = schedule_after(&mut harness, &follower).await;
+        assert!(why.contains(expected) && told == until, "{why} {told}");
+    }
+    let next = harness.object("jobs", &job)["metadata"]["uid"].clone();
+    assert!(next.is_string() && next != first, "{next}");
+
+    // As it is replaced each day.
+    harness.remove("raftbackups", &follower);
+    harness.reconcile_schedule("daily").await.unwrap();
+    assert_eq!(
+        harness.object("raftbackupschedules", "daily")["status"]["restorable"]["until"],
+        until
+    );
 }

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::path::Path;
 use std::time::Duration;
 
-use althing_crds::names::{ANNOTATION_TENANT, DEFAULT_KEYSPACE};
+use althing_crds::names::{ANNOTATION_BACKUP_SERIES, ANNOTATION_TENANT, DEFAULT_KEYSPACE};
 use althing_crds::{
     BackupCluster, BackupRetention, BackupRunStatus, BackupStorage, RaftBackup, RaftBackupSchedule, RaftBackupSpec,
     RaftRestore, RaftRestoreSpec, S3Storage, VolumeStorage,
@@ -188,16 +188,15 @@ async fn backup(args: &Backup, kubernetes: &Kubernetes) -> Result<(), Error> {
     let scheduled = schedule.map(|schedule| schedule.spec);
     let of_schedule = scheduled.as_ref().map(|spec| spec.cluster_ref.name.as_str());
     let cluster = cluster(args.members.cluster.as_deref().or(of_schedule), wait, kubernetes).await?;
-    let keyspace = args.members.keyspace.clone();
-    let all_keyspaces =
-        args.all_keyspaces || (keyspace.is_none() && scheduled.as_ref().is_some_and(|spec| spec.all_keyspaces));
-    let keyspace = keyspace.or_else(|| scheduled.as_ref().map(|spec| spec.keyspace.clone()));
+    let of_schedule = scheduled.as_ref().and_then(|spec| spec.only_keyspace());
+    let keyspace = args.members.keyspace.as_deref().or(of_schedule);
+    let keyspace = keyspace.filter(|_| !args.all_keyspaces).map(str::to_owned);
     let user = args.user_secret.clone();
     let spec = RaftBackupSpec {
-        all_keyspaces,
+        all_keyspaces: keyspace.is_none(),
         pod_template: scheduled.as_ref().and_then(|spec| spec.pod_template.clone()),
         cluster_ref: BackupCluster { name: cluster.clone() },
-        keyspace: keyspace.unwrap_or_else(|| DEFAULT_KEYSPACE.to_owned()),
+        keyspace,
         user_secret_name: user.or_else(|| scheduled.and_then(|spec| spec.user_secret_name)),
         storage,
         continuous: args.follow,
@@ -206,19 +205,16 @@ async fn backup(args: &Backup, kubernetes: &Kubernetes) -> Result<(), Error> {
             days: args.keep_days.map(|days| i32::try_from(days).unwrap_or(i32::MAX)),
         }),
     };
-    if !all_keyspaces
-        && args.members.keyspace.is_none()
-        && let Ok((found, layouts)) = kubernetes.cluster(&cluster).await
-    {
-        let undeclared = found.status.into_iter().flat_map(|status| status.undeclared_keyspaces);
-        let declared = layouts.into_iter().map(|layout| layout.spec.keyspace);
-        althing_transfer::backup::warn_of_left_out(
-            &spec.keyspace,
-            declared.chain(undeclared.map(|keyspace| keyspace.name)),
-        );
-    }
     let name = object_name(&cluster);
-    kubernetes.create("raftbackup", &RaftBackup::new(&name, spec)).await?;
+    let mut backup = RaftBackup::new(&name, spec);
+    if args.keep.is_some() {
+        // Each command makes an object of another name.
+        let series = format!("{cluster}-command");
+        backup
+            .annotations_mut()
+            .insert(ANNOTATION_BACKUP_SERIES.to_owned(), series);
+    }
+    kubernetes.create("raftbackup", &backup).await?;
     let status = |backup: &RaftBackup| backup.status.clone();
     finish(kubernetes, ("raftbackup", &name), args.output, wait, status).await
 }
@@ -236,8 +232,9 @@ async fn restore(args: &Restore, kubernetes: &Kubernetes) -> Result<(), Error> {
     let scheduled = schedule.map(|schedule| schedule.spec);
     let of_one = scheduled
         .as_ref()
-        .filter(|spec| !spec.all_keyspaces && !args.all_keyspaces);
-    let saved = args.place.name.clone().or(of_one.map(|spec| spec.keyspace.clone()));
+        .and_then(|spec| spec.only_keyspace())
+        .filter(|_| !args.all_keyspaces);
+    let saved = args.place.name.as_deref().or(of_one).map(str::to_owned);
     let names_part = keyspace.is_some() || saved.is_some() || args.revision.is_some() || !args.prefix.is_empty();
     let spec = RaftRestoreSpec {
         all_keyspaces: args.all_keyspaces || (scheduled.is_some() && !names_part),

@@ -331,7 +331,7 @@ fn a_backup_goes_where_the_schedule_has_its_backups() {
         json!({
             "apiVersion": "althing.dev/v1alpha1", "kind": "RaftBackupSchedule",
             "metadata": {"name": "daily", "namespace": "shop"},
-            "spec": {"clusterRef": {"name": "orders"}, "storage": storage}
+            "spec": {"clusterRef": {"name": "orders"}, "keyspace": "default", "storage": storage}
         }),
     );
     let ready = json!({
@@ -359,5 +359,19 @@ fn a_backup_goes_where_the_schedule_has_its_backups() {
     assert_eq!(
         (&restore["keyspace"], &restore["savedKeyspace"]),
         (&json!("again"), &json!("default"))
+    );
+}
+
+#[test]
+fn a_backup_that_names_no_keyspace_saves_all_and_its_retention_spans_commands() {
+    let bed = Bed::new();
+    bed.run("backup pvc/backups --keep 3").unwrap();
+    let content = bed.api.content();
+    let mut objects = content.objects.iter();
+    let (_, backup) = objects.find(|((resource, ..), _)| resource == "raftbackups").unwrap();
+    assert_eq!(backup["spec"]["allKeyspaces"], true);
+    assert_eq!(
+        backup["metadata"]["annotations"]["althing.dev/backup-series"],
+        "orders-command"
     );
 }

@@ -13,12 +13,12 @@ use crate::Reason;
 /// The orders that bring keys to a layout's keyspace, beside its own `spec.restoreFrom`.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct PendingLoads {
-    /// Whether the cluster has `spec.restoreFrom`.
+    /// Whether the cluster has `spec.restoreFrom`, or a `RaftRestore` of all keyspaces.
     pub cluster_declares_restore: bool,
     /// The backups of the restore of all keyspaces that the cluster was created with, unless that had ended before the layout was declared.
     pub cluster_restore: Option<RestoreSource>,
-    /// Whether a migration from an etcd is to fill it.
-    pub awaits_import: bool,
+    /// Whether a `RaftRestore`, or a migration from an etcd, is to fill it.
+    pub awaits_order: bool,
 }
 
 /// The restore that a closed keyspace is to have.
@@ -64,7 +64,7 @@ pub(super) fn await_keys(
     let source = layout.spec.restore_from.as_ref().or(loads.cluster_restore.as_ref());
     for (step, _) in &mut plan.steps {
         if let LayoutStep::Put(request) = step {
-            request.loading = present.is_none() && (source.is_some() || loads.awaits_import);
+            request.loading = present.is_none() && (source.is_some() || loads.awaits_order);
         }
     }
     let (source, is_inherited) = (present.and(source)?.clone(), layout.spec.restore_from.is_none());
