@@ -112,6 +112,8 @@ pub const LABEL_SCHEDULE: &str = "althing.dev/schedule";
 pub const ANNOTATION_GENERATION: &str = "althing.dev/schedule-generation";
 /// The annotation by which several `RaftBackup`s count as one writer, whose `spec.keep` applies to them all. It stands for their name.
 pub const ANNOTATION_BACKUP_SERIES: &str = "althing.dev/backup-series";
+/// The annotation on a `ShardLayout`, with the value `true`, that states that its tenant needs no backup.
+pub const ANNOTATION_NO_BACKUP_NEEDED: &str = "althing.dev/no-backup-needed";
 /// How the names of keyspaces begin that only show that a backup can be restored. They are deleted afterwards.
 pub const TEST_KEYSPACE: &str = "restore-test-";
 

@@ -1,6 +1,6 @@
 //! The status that the operator reports.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::{JsonSchema, Schema};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -233,7 +233,7 @@ pub struct ShardLayoutStatus {
     /// Changes with each rollback and restore. A RaftRestore names it in spec.replace.state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
-    /// The tenant's backups, if its cluster has a RaftBackupSchedule.
+    /// The tenant's backups, if its cluster or an earlier one has any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<TenantBackup>,
     /// The hours within which the quota is forecast to be used up.
@@ -261,6 +261,7 @@ pub struct ShardLayoutStatus {
 
 /// The backups of one tenant.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct TenantBackup {
     /// The times that can be restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -268,6 +269,12 @@ pub struct TenantBackup {
     /// Why the tenant is not being saved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
+    /// The RaftCluster whose backups these are. After a move it is the former one, until the new one has saved the tenant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<String>,
+    /// When a newer saved state is due. AlthingBackupOverdue fires half an hour later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub due_at: Option<Time>,
 }
 
 /// The removal of a client CA. The operator tells it to members that lag behind the meta group.

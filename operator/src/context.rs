@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use althing_admin::client::AdminConnector;
+use althing_plan::backup::tenant::DeclaredSchedule;
 use backon::{BackoffBuilder, ExponentialBuilder};
 use kube::Client;
 use kube::runtime::events::{Recorder, Reporter};
@@ -50,6 +51,7 @@ pub(crate) struct Context {
     pub(crate) layouts: WatchStore<DeclaredLayout>,
     pub(crate) services: WatchStore<KeyspaceService>,
     pub(crate) slices: WatchStore<KeyspaceSlice>,
+    pub(crate) schedules: WatchStore<DeclaredSchedule>,
     pub(crate) layout_cache: LayoutCache,
     keyspace_secrets: Mutex<KeyspaceSecrets>,
     /// The Secrets of keyspaces.
@@ -95,12 +97,13 @@ impl Context {
             layouts: WatchStore::default(),
             services: WatchStore::default(),
             slices: WatchStore::default(),
+            schedules: WatchStore::default(),
             layout_cache: LayoutCache::new(),
             keyspace_secrets: Mutex::default(),
             secrets: WatchStore::default(),
             secret_watch: SecretWatch::default(),
             recorded_orders: RecordedOrders::default(),
-            tenant_backups: TenantBackups::new(),
+            tenant_backups: TenantBackups::default(),
             notes: Mutex::default(),
         }
     }

@@ -1,5 +1,6 @@
 //! The operator's own metrics.
 
+mod backups_due;
 mod keyspaces;
 mod migrations;
 
@@ -18,6 +19,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
+use backups_due::BackupDueMetrics;
 pub(crate) use keyspaces::KeyspaceAvailability;
 use keyspaces::KeyspaceMetrics;
 use migrations::MigrationMetrics;
@@ -112,6 +114,7 @@ pub(crate) struct Metrics {
     durations: Family<KindLabel, Histogram, fn() -> Histogram>,
     leader: Gauge,
     pub(crate) keyspaces: KeyspaceMetrics,
+    pub(crate) backups_due: BackupDueMetrics,
     pub(crate) migrations: MigrationMetrics,
     conditions: Family<ConditionLabels, Gauge>,
     layout_conditions: Family<LayoutLabels, Gauge>,
@@ -139,6 +142,7 @@ impl Metrics {
         let migration_lag = Family::<MigrationLabels, Gauge>::default();
         let metrics = Self {
             migrations: MigrationMetrics::new(migration_bytes.clone(), migration_lag.clone()),
+            backups_due: BackupDueMetrics::default(),
             reconciles: Family::default(),
             durations: Family::new_with_constructor(|| Histogram::new(BUCKETS)),
             leader: Gauge::default(),
@@ -200,6 +204,11 @@ impl Metrics {
             "althing_keyspace_backup_timestamp_seconds",
             "The newest time to which a schedule's backups can restore a keyspace; 0 if there is none",
             keyspace_backed_up,
+        );
+        registry.register(
+            "althing_keyspace_backup_due_timestamp_seconds",
+            "The time of a declared tenant's last saved state, plus the interval of its schedule; absent if it is to have no backups",
+            metrics.backups_due.due.clone(),
         );
         registry.register(
             "althing_cluster_members_spare",
@@ -310,6 +319,7 @@ impl Metrics {
     /// Removes the metrics of a layout that is gone or belongs to another installation.
     pub(crate) fn forget_layout(&self, namespace: &str, layout: &str) {
         self.layout(namespace, "", layout, &[]);
+        self.backups_due.set(namespace, layout, None);
     }
 
     /// Exports the parts of a cluster's spec that alerts compare with its state.
@@ -485,6 +495,7 @@ mod tests {
         metrics.layout("shop", "orders", "blue", &ready);
         let keyspaces = KeyspaceAvailability::Each([("blue".to_owned(), true)].into());
         metrics.keyspaces.set_available("shop", "orders", &keyspaces);
+        metrics.backups_due.set("shop", "blue", Some(("orders", "blue", 60)));
         let moving =
             serde_json::from_value(json!({"phase": "Following", "targetCluster": "orders", "lagRevisions": 2})).ok();
         metrics.migrations.set("shop", "blue", moving.as_ref());
@@ -519,6 +530,9 @@ mod tests {
             metrics.cluster("shop", name, &spec);
             metrics.health("shop", name, &degraded, Some(1));
             metrics.layout("shop", "orders", name, &degraded);
+            for cluster in ["gone", "orders"] {
+                metrics.backups_due.set("shop", name, Some((cluster, name, 60)));
+            }
         }
         metrics.forget_layout("shop", "gone");
         metrics.refused("shop", "orders", "GrowVolume");
@@ -554,6 +568,7 @@ mod tests {
             r#"althing_operator_reconcile_total{kind="RaftCluster",outcome="ok"} 1"#,
             r#"althing_operator_reconcile_duration_seconds_count{kind="RaftCluster"} 1"#,
             "althing_operator_leader 1",
+            r#"althing_keyspace_backup_due_timestamp_seconds{namespace="shop",name="orders",keyspace="orders"} 60"#,
             r#"althing_cluster_members_spare{namespace="shop",name="orders"} 1"#,
             r#"althing_layout_condition{namespace="shop",name="orders",layout="orders",type="Degraded",status="True"} 1"#,
             r#"althing_cluster_condition{namespace="shop",name="orders",type="Degraded",status="True"} 1"#,

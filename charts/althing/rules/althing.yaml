@@ -298,6 +298,19 @@ groups:
           dashboard_url: "GRAFANA/d/althing-keyspaces?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-keyspace={{ $labels.keyspace }}"
   - name: althing-backup
     rules:
+      # The operator adds the interval of the tenant's schedule, so one threshold fits all. The wait outlasts a restart of the
+      # operator, which begins with the older times in the layouts' status.
+      - alert: AlthingBackupOverdue
+        expr: |
+          time() - max by (namespace, althing_cluster, keyspace) (label_join(althing_keyspace_backup_due_timestamp_seconds unless on (job, instance) althing:silent, "althing_cluster", "", "name")) > 900
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "Keyspace {{ $labels.keyspace }} of {{ $labels.namespace }}/{{ $labels.althing_cluster }} is not being saved"
+          description: "Its backup has been overdue for half an hour. What has changed since its last saved state would be lost with the cluster."
+          runbook_url: RUNBOOKS/AlthingBackupOverdue.md
+          dashboard_url: "GRAFANA/d/althing-keyspaces?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-keyspace={{ $labels.keyspace }}"
+      # What no tenant's age shows: a further copy, full backups beside a continuous one, and keyspaces without a layout.
       # A program that fails again and again works for a moment in between. Tries follow each other within a quarter of an hour.
       - alert: AlthingBackupFailing
         expr: |

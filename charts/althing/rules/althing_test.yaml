@@ -548,6 +548,40 @@ tests:
               description: "Lost pods are started again; members that lose their volume or node are not replaced, and nothing is scaled or upgraded."
               runbook_url: RUNBOOKS/AlthingClusterPaused.md
               dashboard_url: GRAFANA/d/althing-operator?var-namespace=n&var-cluster=c
+  - name: a tenant that was never saved, or has moved away from its backups, is overdue; a followed or daily one is not
+    interval: 1m
+    input_series:
+      - {series: 'althing_keyspace_backup_due_timestamp_seconds{namespace="n",name="c",keyspace="followed"}', values: '0+60x60'}
+      - {series: 'althing_keyspace_backup_due_timestamp_seconds{namespace="n",name="c",keyspace="daily"}', values: '86400x60'}
+      - {series: 'althing_keyspace_backup_due_timestamp_seconds{namespace="n",name="c",keyspace="never"}', values: '0x60'}
+      - {series: 'althing_keyspace_backup_due_timestamp_seconds{namespace="n",name="c",keyspace="moved"}', values: '0+60x10 stale'}
+      - {series: 'althing_keyspace_backup_due_timestamp_seconds{namespace="n",name="d",keyspace="moved"}', values: '_x11 600x49'}
+    alert_rule_test:
+      - {eval_time: 29m, alertname: AlthingBackupOverdue, exp_alerts: []}
+      - eval_time: 32m
+        alertname: AlthingBackupOverdue
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: n, althing_cluster: c, keyspace: never}
+            exp_annotations:
+              summary: "Keyspace never of n/c is not being saved"
+              description: "Its backup has been overdue for half an hour. What has changed since its last saved state would be lost with the cluster."
+              runbook_url: RUNBOOKS/AlthingBackupOverdue.md
+              dashboard_url: GRAFANA/d/althing-keyspaces?var-namespace=n&var-cluster=c&var-keyspace=never
+      - eval_time: 42m
+        alertname: AlthingBackupOverdue
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: n, althing_cluster: c, keyspace: never}
+            exp_annotations:
+              summary: "Keyspace never of n/c is not being saved"
+              description: "Its backup has been overdue for half an hour. What has changed since its last saved state would be lost with the cluster."
+              runbook_url: RUNBOOKS/AlthingBackupOverdue.md
+              dashboard_url: GRAFANA/d/althing-keyspaces?var-namespace=n&var-cluster=c&var-keyspace=never
+          - exp_labels: {severity: critical, namespace: n, althing_cluster: d, keyspace: moved}
+            exp_annotations:
+              summary: "Keyspace moved of n/d is not being saved"
+              description: "Its backup has been overdue for half an hour. What has changed since its last saved state would be lost with the cluster."
+              runbook_url: RUNBOOKS/AlthingBackupOverdue.md
+              dashboard_url: GRAFANA/d/althing-keyspaces?var-namespace=n&var-cluster=d&var-keyspace=moved
   - name: backups that go on failing are reported, and tests of backups by an alert of their own
     interval: 1m
     input_series:
@@ -746,6 +780,7 @@ tests:
       - {series: 'althing_keyspace_refused_total{namespace="n",althing_cluster="c",pod="c-0",keyspace="default"}', values: '0x98 9x141'}
       - {series: 'althing_backup_failing{namespace="n",name="c",schedule="daily",work="Backup"}', values: '0x80 1x3 0x155'}
       - {series: 'althing_backup_failing{namespace="n",name="c",schedule="daily",work="RestoreTest"}', values: '0x240'}
+      - {series: 'althing_keyspace_backup_due_timestamp_seconds{namespace="n",name="c",keyspace="default"}', values: '0+15x79 1200x20 1515+15x139'}
       - {series: 'althing_operator_leader{namespace="OPERATOR_NAMESPACE",service="OPERATOR_SERVICE",pod="o-1"}', values: '1x240'}
       - {series: 'althing_cluster_members_declared{namespace="n",name="c",pod="o-1"}', values: '3x240'}
       - {series: 'althing_cluster_condition{namespace="n",name="c",pod="o-1",type="Ready",status="False"}', values: '0x60 1x39 0x139'}
@@ -769,6 +804,7 @@ tests:
       - {eval_time: 25m, alertname: AlthingVolumeAlmostFull, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingFullSoon, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingWritesRefused, exp_alerts: []}
+      - {eval_time: 25m, alertname: AlthingBackupOverdue, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingBackupFailing, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingRestoreTestFailing, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingOperatorNotLeading, exp_alerts: []}
@@ -798,6 +834,7 @@ tests:
       - {eval_time: 60m, alertname: AlthingVolumeAlmostFull, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingFullSoon, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingWritesRefused, exp_alerts: []}
+      - {eval_time: 60m, alertname: AlthingBackupOverdue, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingBackupFailing, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingRestoreTestFailing, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingOperatorNotLeading, exp_alerts: []}

@@ -184,6 +184,15 @@ fn usage() -> Row {
             "max by (keyspace) (althing_keyspace_leases{KEYSPACES})",
         )
         .sized(12, 8),
+        highest(
+            "Backups overdue",
+            Unit::Seconds,
+            "How much older a declared tenant's last saved state is than its schedule allows. With a continuous backup, about a minute is normal.",
+            r#"time() - max by (keyspace) (althing_keyspace_backup_due_timestamp_seconds{DECLARED,keyspace=~"$keyspace"}) > 0"#,
+        )
+        .if_empty("No backup is overdue")
+        .runbook("AlthingBackupOverdue")
+        .sized(24, 8),
     ];
     open("Usage", graphs.map(Panel::lines_open_keyspace).into())
 }

@@ -96,6 +96,10 @@ fn page(id: usize, metrics: &[Metric], scrape: u64) -> String {
             "althing_keyspace_available" | "althing_keyspace_backup_timestamp_seconds" => {
                 vec![(format!("{CLUSTER},keyspace=\"default\""), None)]
             }
+            // Far in the future.
+            "althing_keyspace_backup_due_timestamp_seconds" => {
+                vec![(format!("{CLUSTER},keyspace=\"default\""), Some(4_000_000_000))]
+            }
             "althing_migration_copied_bytes" | "althing_migration_lag_revisions" => {
                 vec![(format!("{CLUSTER},migration=\"blue\",phase=\"Following\""), None)]
             }

@@ -1,6 +1,7 @@
 //! Computes and writes the status of a layout, whatever the outcome of the reconciliation.
 
-use althing_crds::ShardLayout;
+use althing_crds::{ShardLayout, ShardLayoutStatus, TenantBackup};
+use althing_plan::backup::tenant::{self, BackupsObserved};
 use althing_plan::cluster::grace::ConditionHistory;
 use althing_plan::layout::{LayoutAssessment, LayoutPlan, ObservedMap, Obstacle, assess, changes};
 use althing_plan::{ConditionKind, ConditionState, ConditionStatus, Reason, status};
@@ -39,14 +40,23 @@ pub(super) async fn write(
         &Time(Timestamp::now()),
     );
     if let Some(turn) = turn {
-        let binding = turn.binding();
-        binding.describe(&mut new);
-        if matches!(turn.observed.layout, ObservedMap::Layout(_)) {
-            let told = old.backup.as_ref().filter(|_| old.tenant_uid == new.tenant_uid);
-            new.backup = binding
-                .tenant()
-                .and_then(|tenant| context.tenant_backups.status(&namespace, cluster, &tenant.uid, told));
-        }
+        turn.binding().describe(&mut new);
+        new.backup = turn.backup(&new, old.backup.as_ref().filter(|_| old.tenant_uid == new.tenant_uid));
+    }
+    let due = new.backup.as_ref().and_then(|backup| backup.due_at.as_ref());
+    let due = due.map(|due| due.0.as_second());
+    context.metrics.backups_due.set(
+        &namespace,
+        &raw.name_any(),
+        due.map(|due| (cluster.as_str(), raw.spec.keyspace.as_str(), due)),
+    );
+    // The times may lag by a second for each layout, so that those of a cluster together cost the API server about one write a second.
+    let backups = old.backup.as_ref().zip(new.backup.as_ref());
+    if turn
+        .zip(backups)
+        .is_some_and(|(turn, (told, new))| tenant::is_recent(told, new, turn.layouts.len()))
+    {
+        new.backup.clone_from(&old.backup);
     }
     if new != old {
         record.version = None;
@@ -100,6 +110,25 @@ impl LayoutTurn<'_> {
             (ready.status, ready.reason, ready.message) = (ConditionStatus::False, Reason::Paused, message);
         }
         assessment
+    }
+
+    /// `status.backup` in place of `told`, which stays while the cluster or its schedules are not known.
+    fn backup(&self, new: &ShardLayoutStatus, told: Option<&TenantBackup>) -> Option<TenantBackup> {
+        let has_no_tenant = self.snapshot.has_map() && self.binding().tenant().is_none();
+        let uid = new.tenant_uid.as_ref().filter(|_| !has_no_tenant)?;
+        let (namespace, name) = (namespace_of(&self.raw), &self.layout.cluster);
+        let cluster = self.observed.cluster.filter(|cluster| !cluster.deleting);
+        let Some((cluster, schedules)) = cluster.zip(self.context.schedules.of(&namespace, name)) else {
+            return told.cloned();
+        };
+        let judged = self.context.tenant_backups.of(&namespace, name);
+        let saved = judged.map(|all| all.get(uid).cloned().unwrap_or_default());
+        let observed = BackupsObserved {
+            schedules: &Vec::from_iter(schedules.values()),
+            saved: saved.as_ref(),
+            is_stopped: cluster.stopped,
+        };
+        tenant::status(&self.raw, told, observed)
     }
 
     /// What waits for the end of a pause, if the layout was edited or deleted meanwhile. Such an edit may be a revocation.

@@ -323,6 +323,13 @@ async fn clusters(
         |context| &context.services,
     );
     let controller = controller.reconcile_on(services.filter_map(|_| std::future::ready(None)));
+    let schedules = stored(
+        context,
+        scope,
+        (api(context, scope), watcher::Config::default()),
+        |context| &context.schedules,
+    );
+    let controller = controller.reconcile_on(schedules.filter_map(|_| std::future::ready(None)));
     let controller = controller.reconcile_on(secrets(context, scope));
     controller
         .trigger_backoff(CONTROLLER_RETRY)

@@ -130,6 +130,7 @@ impl Harness {
             context.layout_cache.expire_snapshots();
             list(&context.layouts, "shardlayouts", &objects);
             list(&context.services, "services", &objects);
+            list(&context.schedules, "raftbackupschedules", &objects);
             if !self.hides_slices {
                 list(&context.slices, "endpointslices", &objects);
             }

@@ -52,7 +52,7 @@ async fn backups(harness: &mut Harness) -> [Value; 2] {
 async fn one_tenants_failure_neither_marks_the_others_nor_stops_their_window() {
     let mut harness = settled(189).await;
     let job = partly_saved(&mut harness).await + "-backup";
-    let healthy = |until: &str| json!({"restorable": {"from": "1970-01-01T00:01:00Z", "until": until}});
+    let healthy = |until: &str| json!({"restorable": {"from": "1970-01-01T00:01:00Z", "until": until}, "cluster": "orders", "dueAt": until});
     let [blue, green] = backups(&mut harness).await;
     assert_eq!(blue, healthy("1970-01-01T00:01:00Z"));
     assert!(green["failure"].is_string() && green["restorable"].is_null(), "{green}");
@@ -62,7 +62,10 @@ async fn one_tenants_failure_neither_marks_the_others_nor_stops_their_window() {
     follow(&harness, 189, &job, progress).await;
     assert_eq!(
         backups(&mut harness).await,
-        [healthy("1970-01-01T00:10:00Z"), json!({"failure": "no leader"})]
+        [
+            healthy("1970-01-01T00:10:00Z"),
+            json!({"failure": "no leader", "dueAt": "2026-01-01T00:00:00Z"})
+        ]
     );
 }
 
@@ -139,6 +142,8 @@ async fn a_follower_whose_node_is_lost_gets_a_new_job_at_once_and_is_never_calle
         schedule_after(&mut harness, &follower).await,
         (String::new(), until.clone())
     );
+    let [followed, _] = backups(&mut harness).await;
+    assert_eq!(followed["restorable"]["until"], until);
 
     harness.edit("pods", "follower", |pod| {
         pod["status"]["podIP"] = json!(Members::address(163, 10))
@@ -159,6 +164,12 @@ async fn a_follower_whose_node_is_lost_gets_a_new_job_at_once_and_is_never_calle
     ] {
         let (why, told) = schedule_after(&mut harness, &follower).await;
         assert!(why.contains(expected) && told == until, "{why} {told}");
+        let [blue, _] = backups(&mut harness).await;
+        assert!(
+            blue["restorable"] == followed["restorable"] && blue["failure"].is_string(),
+            "{blue}"
+        );
+        assert_eq!(harness.context.metrics.backups_due.get("shop", "blue"), Some(600));
     }
     let next = harness.object("jobs", &job)["metadata"]["uid"].clone();
     assert!(next.is_string() && next != first, "{next}");
@@ -170,4 +181,28 @@ async fn a_follower_whose_node_is_lost_gets_a_new_job_at_once_and_is_never_calle
         harness.object("raftbackupschedules", "daily")["status"]["restorable"]["until"],
         until
     );
+}
+
+#[tokio::test]
+async fn a_tenant_is_due_once_its_cluster_has_any_schedule_also_after_a_restart_of_the_operator() {
+    let mut harness = settled(166).await;
+    harness.declare("blue", 0, json!({"keyspace": "blue"}));
+    harness.settle_layout("blue").await;
+    let due = |harness: &Harness| harness.context.metrics.backups_due.get("shop", "blue");
+    assert_eq!(due(&harness), None);
+    declare(
+        &harness,
+        "raftbackupschedules",
+        "RaftBackupSchedule",
+        "daily",
+        json!({"keyspace": "default"}),
+    );
+    for _ in 0..2 {
+        harness.reconcile_all().await;
+        assert_eq!(due(&harness), Some(1_767_225_600), "when it was declared");
+        harness.restart();
+    }
+    harness.remove("raftbackupschedules", "daily");
+    harness.reconcile_all().await;
+    assert_eq!(due(&harness), None);
 }

@@ -97,6 +97,7 @@ impl<'a> Harm<'a> {
             Fault::BackupVolumeFull | Fault::BackupsDamaged => {
                 declare(spec)?;
                 cluster.put(100, 1 << 10)?;
+                cluster.lay_out(json!({}))?;
                 cluster.schedule(json!({"everySeconds": DAY.as_secs()}))?;
             }
             Fault::CrashesRecorded => {

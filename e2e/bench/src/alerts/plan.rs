@@ -102,6 +102,7 @@ pub const ALL_RUNS: &[Run] = &[
     run("AlthingClusterPaused", 1, Fault::Paused, "the cluster is paused"),
     run("AlthingShardSuspended", 1, Fault::CrashesRecorded, "the member starts with a record of crashes in one shard"),
     run("AlthingMemberSick", 3, Fault::StoreHangs, "the files of a follower's state store hang"),
+    run("AlthingBackupOverdue", 1, Fault::BackupVolumeFull, "the volume for backups is full"),
 ];
 
 impl Run {

@@ -1,4 +1,4 @@
-//! Plans backups and restores: when one is due ([`schedule`]), and what a single one waits for ([`run`]).
+//! Plans backups and restores: when one is due ([`schedule`]), what a single one waits for ([`run`]), and how a tenant stands ([`tenant`]).
 //!
 //! Contract: a Job runs the program that reads or loads the keyspace; this module only decides whether to start one, and
 //! what its end means. Times are since 1970, and come from the caller. Every step is safe to repeat.
@@ -6,6 +6,7 @@
 pub mod rollback;
 pub mod run;
 pub mod schedule;
+pub mod tenant;
 
 use crate::{ConditionKind, ConditionState, ConditionStatus, Reason};
 
