@@ -9,6 +9,7 @@
 
 mod auto_compaction;
 mod backup_storage;
+mod cluster_backup;
 mod cron_schedule;
 pub mod generate;
 mod job_pod_template;
@@ -37,6 +38,7 @@ pub use backup_storage::{
     AzureStorage, BackupCluster, BackupRetention, BackupRunStatus, BackupStorage, GcsStorage, RestorableWindow,
     S3Storage, VolumeStorage,
 };
+pub use cluster_backup::ClusterBackup;
 pub use cron_schedule::CronSchedule;
 pub use job_pod_template::JobPodTemplate;
 pub use keyspace_access::{

@@ -17,6 +17,8 @@ pub const ASSIGNED_PORTS: std::ops::RangeInclusive<u16> = 12000..=13999;
 /// The longest name of a cluster or layout. It leaves room for `data-`, `-<ordinal>` and a controller's suffixes in the
 /// 63 characters of a DNS label.
 pub const MAX_NAME_LENGTH: usize = 40;
+/// The longest name of a schedule, after which its backups and their Jobs are named.
+const MAX_SCHEDULE_LENGTH: usize = 36;
 pub use althing_admin::DEFAULT_KEYSPACE;
 /// The label that separates a cluster's services.
 pub const LABEL_SERVICE: &str = "althing.dev/service";
@@ -121,16 +123,25 @@ pub const TEST_KEYSPACE: &str = "restore-test-";
 /// behind when the next one has ended.
 #[must_use]
 pub fn test_keyspace(schedule: &str) -> String {
-    let mut name = format!("{TEST_KEYSPACE}{schedule}");
-    if name.len() <= MAX_NAME_LENGTH {
+    shortened(format!("{TEST_KEYSPACE}{schedule}"), schedule, MAX_NAME_LENGTH)
+}
+
+/// The `RaftBackupSchedule` that carries out a cluster's `spec.backup`.
+#[must_use]
+pub fn cluster_schedule(cluster: &str) -> String {
+    shortened(format!("{cluster}-cluster"), cluster, MAX_SCHEDULE_LENGTH)
+}
+
+/// Names may differ at their ends only, so one that is cut ends with a digest of its `own` part. This is FNV-1a, 32 bits.
+fn shortened(mut name: String, own: &str, max: usize) -> String {
+    if name.len() <= max {
         return name;
     }
-    // Schedules may differ at their ends only, and must not delete each other's test. This is FNV-1a, 32 bits.
-    let digest = schedule.bytes().fold(0x811c_9dc5_u32, |hash, byte| {
+    let digest = own.bytes().fold(0x811c_9dc5_u32, |hash, byte| {
         (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
     });
     let end = format!("-{digest:08x}");
-    name.truncate(MAX_NAME_LENGTH - end.len());
+    name.truncate(max - end.len());
     name + &end
 }
 

@@ -105,7 +105,7 @@ impl RaftBackupScheduleSpec {
     }
 }
 
-fn day() -> i32 {
+pub(crate) fn day() -> i32 {
     86_400
 }
 

@@ -79,6 +79,9 @@ pub struct RaftClusterSpec {
     pub image: Option<ImageOverride>,
     /// The members' volumes.
     pub storage: Storage,
+    /// Saves all keyspaces continuously, by the RaftBackupSchedule NAME-cluster. Changing or removing it deletes no backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<crate::ClusterBackup>,
     /// The backup that a new cluster starts from. Clients are refused until it is restored. It has no effect on one that
     /// already serves.
     #[serde(default, skip_serializing_if = "Option::is_none")]

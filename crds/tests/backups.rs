@@ -1,6 +1,8 @@
 //! The rules of `RaftBackup`, `RaftBackupSchedule` and `RaftRestore`, as the API server runs them.
 
-use althing_crds::{KeyspaceMigration, RaftBackup, RaftBackupSchedule, RaftRestore};
+use althing_crds::{
+    KeyspaceMigration, RaftBackup, RaftBackupSchedule, RaftCluster, RaftRestore, ValidatedCluster, names,
+};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -122,4 +124,38 @@ fn a_schedule_makes_a_backup_a_day_and_keeps_a_week_of_them() {
     assert_eq!(spec.test.as_ref().map(|test| test.every_seconds), Some(604_800));
     let hectic: RaftBackupSchedule = object("RaftBackupSchedule", &json!({"everySeconds": 10}));
     refused(hectic.validate_cel(), "must be from 300");
+}
+
+#[test]
+fn a_clusters_own_backup_needs_only_a_storage_with_a_folder() {
+    let cluster = |name: &str, storage: &Value| -> RaftCluster {
+        let spec = json!({"version": "0.2.0", "storage": {"size": "1Gi"}, "backup": {"storage": storage}});
+        serde_json::from_value(json!({"metadata": {"name": name}, "spec": spec})).expect("a cluster")
+    };
+    for (kind, place) in [
+        ("s3", json!({"bucket": "backups"})),
+        ("gcs", json!({"bucket": "backups"})),
+        ("azure", json!({"account": "shop", "container": "backups"})),
+        ("volume", json!({"claimName": "backups"})),
+    ] {
+        let mut storage = json!({kind: place});
+        refused(
+            ValidatedCluster::try_from(&cluster("orders", &storage)).map(drop),
+            "needs a folder",
+        );
+        storage[kind]["folder"] = json!("production");
+        let name = "a".repeat(names::MAX_NAME_LENGTH);
+        let raw = cluster(&name, &storage);
+        assert!(ValidatedCluster::try_from(&raw).is_ok(), "{kind}");
+        let spec = raw.spec.backup.expect("it is declared").schedule(&name);
+        assert_eq!(
+            (spec.only_keyspace(), spec.continuous, spec.keep.days),
+            (None, true, Some(7))
+        );
+        assert!(
+            RaftBackupSchedule::new(&names::cluster_schedule(&name), spec)
+                .validate_cel()
+                .is_ok()
+        );
+    }
 }

@@ -109,7 +109,7 @@ sections:
       AnotherRestore: Another RaftRestore targets this keyspace first. Delete the unwanted one.
       NoRoom: A restore test waits for free space.
       Stopping: A deleted restore test or rollback waits for its Job to end.
-      BackedUp NoBackup: The schedule has a complete full backup, or none yet. In `KeyspacesCovered`, the same of every keyspace.
+      BackedUp NoBackup: The schedule has a complete full backup, or none yet. In `KeyspacesCovered`, the same of every keyspace. For a move, nothing would save the tenant at its target.
       Idle: The schedule has no run in progress.
       Restoring RestoreFailed: A restore is under way, or fails; for a layout also that of its cluster. Clients are refused.
       SharedLocation: Another cluster writes to the schedule's storage too. Give the copy another folder.
@@ -133,7 +133,7 @@ sections:
       RecordTrial: Record the canary of a rollout.
       KeepPorts: Record the tenants' ports, so that a freed one is not given out again soon.
       AddLearner Promote TransferLeader Drain Undrain RemoveMember: Change membership or leadership.
-      ApplyServiceAccount ApplyConfigMap ApplyPeerService ApplyClientService ApplyDisruptionBudget ApplyNetworkPolicy TakeName: Write the cluster's other objects.
+      ApplyServiceAccount ApplyConfigMap ApplyPeerService ApplyClientService ApplyDisruptionBudget ApplyNetworkPolicy ApplyBackupSchedule TakeName: Write the cluster's other objects.
       CreateAuthority PrepareAuthority TrustAuthority SwitchAuthority ForgetAuthority: Create or rotate the CA.
       SignCertificates SignForKeyspace RestoreSecret: Write certificates.
       ReadLayouts PutKeyspace CloseKeyspace DropKeyspace: Manage keyspaces.

@@ -26,7 +26,7 @@
   verbs: [create, delete, get, list, patch, watch]
 - apiGroups: [althing.dev]
   resources: [raftbackupschedules]
-  verbs: [list, watch]
+  verbs: [create, delete, get, list, patch, watch]
 - apiGroups: [althing.dev]
   resources: [raftrecoveries]
   verbs: [get, list, watch]

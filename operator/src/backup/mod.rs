@@ -155,9 +155,10 @@ impl Run for RaftBackup {
 
 /// Whose backups these are in the storage. A person may have copied a schedule's backup with its label, so the owner decides.
 fn writer(backup: &RaftBackup) -> String {
-    let namespace = namespace_of(backup);
+    let (namespace, cluster) = (namespace_of(backup), &backup.spec.cluster_ref.name);
     let mut owners = backup.owner_references().iter();
     match owners.find(|owner| owner.kind == RaftBackupSchedule::kind(&())) {
+        Some(own) if own.name == names::cluster_schedule(cluster) => format!("cluster/{namespace}/{cluster}"),
         Some(schedule) => format!("schedule/{namespace}/{}", schedule.name),
         None => {
             let series = backup.annotations().get(names::ANNOTATION_BACKUP_SERIES).cloned();

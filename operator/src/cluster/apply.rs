@@ -3,7 +3,7 @@
 
 use std::fmt::Debug;
 
-use althing_crds::ValidatedCluster;
+use althing_crds::{RaftBackupSchedule, ValidatedCluster, names};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
 use kube::core::NamespaceResourceScope;
@@ -44,6 +44,7 @@ pub(crate) async fn resources(
         client_service,
         disruption_budget,
         network_policy,
+        backup_schedule,
     } = resources;
     // Looks up all names before it applies the first object: a cluster that cannot be created leaves no objects behind.
     let (accounts, maps, peers, clients) = futures::join!(
@@ -76,7 +77,12 @@ pub(crate) async fn resources(
         outcome.apply(
             "ApplyNetworkPolicy",
             None,
-            apply_or_delete(context, cluster, network_policy.as_ref()).await,
+            apply_or_delete(context, cluster, &cluster.name, network_policy.as_ref()).await,
+        ),
+        outcome.apply(
+            "ApplyBackupSchedule",
+            None,
+            keep_schedule(context, cluster, backup_schedule.as_ref()).await,
         ),
     ];
     if applied.into_iter().all(|applied| applied) {
@@ -95,8 +101,23 @@ pub(crate) async fn disruption_budget(
     outcome.apply(
         "ApplyDisruptionBudget",
         None,
-        apply_or_delete(context, cluster, wanted).await,
+        apply_or_delete(context, cluster, &cluster.name, wanted).await,
     )
+}
+
+/// Applies the cluster's own schedule, or deletes it. Its backups stay in their storage.
+async fn keep_schedule(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    wanted: Option<&RaftBackupSchedule>,
+) -> Result<(), Error> {
+    let name = names::cluster_schedule(&cluster.name);
+    // The watch reports one that comes later.
+    let known = context.schedules.of(namespace(cluster), &cluster.name);
+    if wanted.is_none() && known.is_none_or(|known| !known.contains_key(&name)) {
+        return Ok(());
+    }
+    apply_or_delete(context, cluster, &name, wanted).await
 }
 
 /// Whether these objects were applied last, and no watch has reported a change since.
@@ -110,9 +131,14 @@ fn memo(cluster: &ValidatedCluster, resources: &Resources) -> (String, String) {
     (key, format!("{:?} {resources:?}", cluster.uid))
 }
 
-/// Applies an object that has the cluster's name. Without a wanted object, deletes the present one, which would block
-/// drains or connections. An object that a person created under this name stays.
-async fn apply_or_delete<K>(context: &Context, cluster: &ValidatedCluster, wanted: Option<&K>) -> Result<(), Error>
+/// Applies the object of this name. Without a wanted object, deletes the present one, which may block drains or
+/// connections. An object that a person created under this name stays.
+async fn apply_or_delete<K>(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    name: &str,
+    wanted: Option<&K>,
+) -> Result<(), Error>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + Serialize + DeserializeOwned,
 {
@@ -121,19 +147,15 @@ where
         return apply(context, wanted, found).await;
     }
     let objects: Api<K> = Api::namespaced(context.client.clone(), namespace(cluster));
-    let doing = || format!("delete {} {}", K::kind(&()), cluster.name);
-    let Some(found) = objects
-        .get_metadata_opt(&cluster.name)
-        .await
-        .map_err(Error::kube(doing()))?
-    else {
+    let doing = || format!("delete {} {name}", K::kind(&()));
+    let Some(found) = objects.get_metadata_opt(name).await.map_err(Error::kube(doing()))? else {
         return Ok(());
     };
     match owner(&found.metadata, &cluster.name, cluster.uid.as_deref()) {
         Owner::Cluster | Owner::Earlier | Owner::Unowned => {}
         Owner::Unmarked | Owner::Other(_) => return Ok(()),
     }
-    match objects.delete(&cluster.name, &exactly(found.metadata.uid)).await {
+    match objects.delete(name, &exactly(found.metadata.uid)).await {
         Ok(_) => Ok(()),
         Err(error) if is_not_found(&error) => Ok(()),
         Err(error) => Err(Error::kube(doing())(error)),

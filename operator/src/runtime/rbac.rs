@@ -62,10 +62,11 @@ pub(crate) const RULES: [Rule; 17] = [
         resources: &["raftbackups", "raftrestores"],
         verbs: &["create", "delete", "get", "list", "patch", "watch"],
     },
+    // Applied for a cluster's `spec.backup`, and deleted without it.
     Rule {
         group: "althing.dev",
         resources: &["raftbackupschedules"],
-        verbs: &["list", "watch"],
+        verbs: &["create", "delete", "get", "list", "patch", "watch"],
     },
     Rule {
         group: "althing.dev",

@@ -329,7 +329,14 @@ async fn clusters(
         (api(context, scope), watcher::Config::default()),
         |context| &context.schedules,
     );
-    let controller = controller.reconcile_on(schedules.filter_map(|_| std::future::ready(None)));
+    let shared = Arc::clone(context);
+    // One of them may be the cluster's own.
+    let controller = controller.reconcile_on(schedules.map(move |(namespace, cluster)| {
+        let key = format!("{namespace}/{cluster}");
+        shared.applied().forget(&key);
+        shared.memory().forget(&key);
+        ObjectRef::new(&cluster).within(&namespace)
+    }));
     let controller = controller.reconcile_on(secrets(context, scope));
     controller
         .trigger_backoff(CONTROLLER_RETRY)

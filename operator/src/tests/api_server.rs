@@ -241,8 +241,9 @@ impl Objects {
         let manager = query
             .split('&')
             .find_map(|part| part.strip_prefix("fieldManager="))
-            .expect("a manager")
-            .to_owned();
+            .expect("a manager");
+        // It owns the fields of each subresource apart.
+        let manager = format!("{manager}/{}", subresource.unwrap_or_default());
         let uid = &body["metadata"]["uid"];
         let Some(present) = self.objects.get(&key) else {
             assert!(subresource.is_none(), "a subresource of nothing");

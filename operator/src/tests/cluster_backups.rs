@@ -385,3 +385,68 @@ async fn a_tenant_is_created_closed_for_a_restore_that_waits() {
         change(&harness, name, |request| assert_eq!(request.loading, is_closed));
     }
 }
+
+fn name_location(harness: &Harness, folder: Option<&str>) {
+    let backup = folder.map(|folder| json!({"storage": {"s3": {"bucket": "backups", "folder": folder}}}));
+    harness.edit("raftclusters", "orders", |cluster| {
+        cluster["spec"]["backup"] = json!(backup)
+    });
+}
+
+#[tokio::test]
+async fn a_cluster_with_a_location_has_a_schedule_for_as_long_as_it_names_it() {
+    let mut harness = settled(167).await;
+    let pod = harness.object("pods", "orders-0")["metadata"]["uid"].clone();
+    let spec = |harness: &Harness| harness.object("raftbackupschedules", "orders-cluster")["spec"].clone();
+    for folder in ["first", "second"] {
+        name_location(&harness, Some(folder));
+        harness.settle().await;
+        assert_eq!(spec(&harness)["storage"]["s3"]["folder"], folder);
+    }
+    harness.edit("raftbackupschedules", "orders-cluster", |own| {
+        own["spec"]["continuous"] = json!(false)
+    });
+    harness.reconcile_times(1).await;
+    assert_eq!(spec(&harness)["continuous"], true);
+
+    harness.reconcile_schedule("orders-cluster").await.unwrap();
+    let full = harness.names("raftbackups").remove(0);
+    harness.reconcile_run::<RaftBackup>("raftbackups", &full).await.unwrap();
+    let job = harness.object("jobs", &format!("{full}-backup")).to_string();
+    for part in [
+        "s3://backups/second",
+        "--all-keyspaces",
+        "--keep-days=7",
+        "cluster/shop/orders",
+    ] {
+        assert!(job.contains(part), "{part}: {job}");
+    }
+
+    name_location(&harness, None);
+    harness.settle().await;
+    assert_eq!(spec(&harness), Value::Null);
+    assert_eq!(
+        harness.object("pods", "orders-0")["metadata"]["uid"],
+        pod,
+        "no member restarts"
+    );
+}
+
+#[tokio::test]
+async fn a_persons_schedule_with_the_name_of_the_clusters_own_is_neither_changed_nor_deleted() {
+    let mut harness = settled(168).await;
+    declare(
+        &harness,
+        "raftbackupschedules",
+        "RaftBackupSchedule",
+        "orders-cluster",
+        json!({}),
+    );
+    let before = harness.object("raftbackupschedules", "orders-cluster");
+    name_location(&harness, Some("production"));
+    harness.reconcile_times(2).await;
+    assert_eq!(harness.condition("Degraded"), ("True".into(), "NameTaken".into()));
+    name_location(&harness, None);
+    harness.settle().await;
+    assert_eq!(harness.object("raftbackupschedules", "orders-cluster"), before);
+}

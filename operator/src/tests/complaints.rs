@@ -24,7 +24,7 @@ fn declare(harness: &Harness, field: &str, value: Value) {
 /// A field of `spec`, an edit of it, and whether the cluster is so.
 type Edit = (&'static str, Value, fn(&Harness) -> bool);
 
-fn edits() -> [Edit; 16] {
+fn edits() -> [Edit; 17] {
     [
         ("version", json!("0.1.2"), |now| {
             now.images().iter().all(|image| image.ends_with(":0.1.2"))
@@ -75,6 +75,11 @@ fn edits() -> [Edit; 16] {
         ("serviceAccount", json!({"labels": {"tier": "a"}}), |now| {
             now.object("serviceaccounts", "orders")["metadata"]["labels"]["tier"] == "a"
         }),
+        (
+            "backup",
+            json!({"storage": {"s3": {"bucket": "backups", "folder": "shop"}}}),
+            |now| now.names("raftbackupschedules") == ["orders-cluster"],
+        ),
         ("members", json!(5), |now| now.voters() == 5),
         // Last, because nothing changes afterwards.
         ("paused", json!(true), |now| now.condition("Progressing").1 == "Paused"),

@@ -15,6 +15,10 @@ pub(super) fn of_cluster(cluster: &RaftCluster) -> Vec<String> {
     refusals([
         (spec.restore_from.is_some(), RESTORE),
         (
+            spec.backup.is_some(),
+            "spec.backup needs Kubernetes; leave it out, and run `althing backup --follow`",
+        ),
+        (
             matches!(spec.tls.mode, TlsMode::CertManager | TlsMode::Provided),
             "spec.tls.mode names certificates, and local members ask for none; leave spec.tls out",
         ),
@@ -37,4 +41,22 @@ pub(super) fn of_layout(layout: &ShardLayout) -> Vec<String> {
             "spec.tls limits who may connect, and local members ask for no certificate; leave it out, and run `etcdctl auth enable`",
         ),
     ])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifest::fixtures::cluster;
+
+    #[test]
+    fn a_cluster_that_names_its_backups_is_refused() {
+        let plain = "apiVersion: althing.dev/v1alpha1\nkind: RaftCluster\nmetadata: {name: orders}\nspec:\n  version: 0.2.0\n  storage: {size: 1Gi}\n";
+        assert!(of_cluster(&cluster(plain)).is_empty());
+        let saved = format!("{plain}  backup: {{storage: {{s3: {{bucket: backups, folder: shop}}}}}}\n");
+        assert!(
+            of_cluster(&cluster(&saved))
+                .concat()
+                .starts_with("spec.backup needs Kubernetes")
+        );
+    }
 }

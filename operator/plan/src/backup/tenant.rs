@@ -10,6 +10,9 @@ use althing_crds::{CronSchedule, RaftBackupScheduleSpec, RestorableWindow, Shard
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
+use crate::Reason;
+use crate::layout::Obstacle;
+
 /// A `RaftBackupSchedule`, without its status.
 #[derive(Clone, PartialEq, Debug)]
 pub struct DeclaredSchedule {
@@ -123,7 +126,7 @@ pub fn status(
     let due = saving.map(|schedule| schedule.due_after(last, saved.took)).min();
     let unsaved = || {
         format!(
-            "no schedule of RaftCluster {cluster} saves it, or that is paused; declare one, or annotate this layout with {ANNOTATION_NO_BACKUP_NEEDED}=true"
+            "no schedule of RaftCluster {cluster} saves it, or that is paused; set spec.backup of the cluster, or annotate this layout with {ANNOTATION_NO_BACKUP_NEEDED}=true"
         )
     };
     let due_at = Timestamp::from_second(due.unwrap_or(last).as_secs().cast_signed())
@@ -138,6 +141,24 @@ pub fn status(
         },
         cluster: saver,
         due_at: due_at.filter(|_| needs_backups(layout) && !observed.is_stopped),
+    })
+}
+
+/// Holds the move of a tenant that has backups, while none of the target's schedules would save it.
+#[must_use]
+pub fn move_obstacle<'a>(
+    layout: &ShardLayout,
+    target: &str,
+    mut schedules: impl Iterator<Item = &'a DeclaredSchedule>,
+) -> Option<Obstacle> {
+    layout.status.as_ref()?.backup.as_ref()?.restorable.as_ref()?;
+    let (name, keyspace) = (layout.metadata.name.as_deref()?, &layout.spec.keyspace);
+    (needs_backups(layout) && !schedules.any(|schedule| schedule.saves(keyspace))).then(|| Obstacle {
+        reason: Reason::NoBackup,
+        message: format!(
+            "keyspace {keyspace} has backups, and nothing would save it in {target}; set spec.backup of RaftCluster {target}, or annotate ShardLayout {name} with {ANNOTATION_NO_BACKUP_NEEDED}=true"
+        ),
+        stuck: true,
     })
 }
 
@@ -276,6 +297,26 @@ mod tests {
 
         let again = judge(&layout("next"), Some(&moved), &specs, &saved(900, 950)).unwrap();
         assert_eq!((again.restorable, again.failure), (saved(900, 950).restorable, None));
+    }
+
+    #[test]
+    fn a_move_waits_while_it_would_end_a_tenants_backups() {
+        let mut backed_up = layout("orders");
+        let backup = judge(&backed_up, None, &[json!({})], &saved(200, 600));
+        backed_up.status.get_or_insert_default().backup = backup;
+        let is_held = |layout: &ShardLayout, spec: Option<Value>| {
+            move_obstacle(layout, "next", spec.map(schedule).iter()).is_some()
+        };
+        for (spec, expected) in [
+            (None, true),
+            (Some(json!({"keyspace": "green"})), true),
+            (Some(json!({"paused": true})), true),
+            (Some(json!({"keyspace": "blue"})), false),
+            (Some(json!({})), false),
+        ] {
+            assert_eq!(is_held(&backed_up, spec.clone()), expected, "{spec:?}");
+        }
+        assert!(!is_held(&layout("orders"), None) && !is_held(&without_need(backed_up), None));
     }
 
     #[test]

@@ -18,7 +18,7 @@ mod workload_hash;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use althing_crds::{ExtraMetadata, RaftCluster, ValidatedCluster, names};
+use althing_crds::{ClusterBackup, ExtraMetadata, RaftBackupSchedule, RaftCluster, ValidatedCluster, names};
 use althing_plan::model::Ordinal;
 use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
@@ -51,6 +51,8 @@ pub(crate) struct Resources {
     pub(crate) disruption_budget: Option<PodDisruptionBudget>,
     /// `None` if the installation wants no policies.
     pub(crate) network_policy: Option<NetworkPolicy>,
+    /// `None` without `spec.backup`.
+    pub(crate) backup_schedule: Option<RaftBackupSchedule>,
 }
 
 /// The part of a cluster's state that its objects depend on.
@@ -66,7 +68,12 @@ pub(crate) struct Follows {
     pub(crate) assigned_ports: BTreeSet<u16>,
 }
 
-pub(crate) fn resources(cluster: &ValidatedCluster, follows: &Follows, access: Access<'_>) -> Resources {
+pub(crate) fn resources(
+    cluster: &ValidatedCluster,
+    backup: Option<&ClusterBackup>,
+    follows: &Follows,
+    access: Access<'_>,
+) -> Resources {
     Resources {
         service_account: service_account::service_account(cluster),
         config_map: config_map::config_map(cluster),
@@ -74,6 +81,11 @@ pub(crate) fn resources(cluster: &ValidatedCluster, follows: &Follows, access: A
         client_service: service::clients(cluster, &follows.ports),
         disruption_budget: follows.min_available.map(|pods| disruption_budget(cluster, pods)),
         network_policy: network_policy::network_policy(cluster, follows, access),
+        backup_schedule: backup.map(|backup| RaftBackupSchedule {
+            metadata: metadata(cluster, names::cluster_schedule(&cluster.name)),
+            spec: backup.schedule(&cluster.name),
+            status: None,
+        }),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use althing_crds::{RaftCluster, RejectedImage, ValidatedCluster};
+use althing_crds::{ClusterBackup, RaftCluster, RejectedImage, ValidatedCluster};
 use althing_plan::cluster::release;
 use althing_plan::cluster::release::Program;
 use althing_plan::model::{Desired, Held, Observed, Plan};
@@ -30,6 +30,8 @@ pub(super) struct PlannedCluster {
     /// How the members' certificates stand; `None` without TLS.
     pub(super) standing: Option<Standing>,
     pub(super) rejected_image: Option<RejectedImage>,
+    /// `spec.backup`.
+    backup: Option<ClusterBackup>,
     pub(super) desired: Desired,
     pub(super) plan: Plan,
     /// `None` before their watches have reported.
@@ -113,6 +115,7 @@ impl PlannedCluster {
             served,
             standing,
             rejected_image,
+            backup: raw.spec.backup.clone(),
             desired,
             plan,
         }
@@ -162,7 +165,7 @@ impl PlannedCluster {
             assigned_ports: tenants.assigned_ports(),
             has_services: !tenants.services.is_empty() || tenants.layouts.values().any(|layout| layout.has_service),
         };
-        build::resources(cluster, &follows, context.settings.access())
+        build::resources(cluster, self.backup.as_ref(), &follows, context.settings.access())
     }
 
     /// Whether the plan may change the cluster.
