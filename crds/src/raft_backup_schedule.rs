@@ -119,7 +119,8 @@ pub struct RestoreTest {
     #[x_kube(validation = Rule::new("self >= 3600 && self <= 31536000")
         .message("spec.test.everySeconds must be from 3600 (an hour) to 31536000 (a year)"))]
     pub every_seconds: i32,
-    /// Each test takes one keyspace. Tests then follow each other so fast that all are reached within this time.
+    /// Each test takes one keyspace. Tests then follow each other so fast that all are reached within this time;
+    /// 30 days if not given, or everySeconds if that is more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 3600, max = 31_536_000))]
     pub all_within_seconds: Option<i32>,

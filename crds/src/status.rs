@@ -205,6 +205,12 @@ pub struct ShardLayoutStatus {
     /// Bytes of all shards together, approximately.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<i64>,
+    /// The same for people, such as 1.5G, in powers of 1024.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub size: Option<String>,
+    /// The RaftCluster in which the tenant lives now: movedTo, or else spec.clusterRef.name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<String>,
     /// Bytes of history that clients have compacted, approximately.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retained_bytes: Option<i64>,

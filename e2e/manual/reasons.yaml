@@ -10,6 +10,7 @@ sections:
       Spread: Losing one Kubernetes node would not cost the quorum.
       EnoughSpace: No volume is forecast to fill within a day, and the quotas and connections fit.
       CertificatesValid: No certificate is near expiry. Only with TLS.
+      AttemptFailed: A try of a backup or restore has failed. The message keeps its cause, also when its pod is gone.
       KeyspacesCovered: Every keyspace of the schedule's cluster has a backup.
   - title: Reasons of several kinds
     names:

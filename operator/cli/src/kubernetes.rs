@@ -4,6 +4,7 @@ use std::fmt::Debug;
 
 use althing_crds::{RaftCluster, ShardLayout, names};
 use k8s_openapi::api::core::v1::{Event, Pod, Secret, Service};
+use k8s_openapi::jiff::Timestamp;
 use kube::api::{Api, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::core::ApiResource;
@@ -16,6 +17,7 @@ use crate::error::Error;
 use crate::manifest::{self, Object};
 use crate::show::cluster_of;
 use crate::view::shards;
+use crate::view::tenant::{self, TenantOrders};
 
 /// The field manager of `althing apply` (server-side apply).
 const FIELD_MANAGER: &str = "althing";
@@ -185,13 +187,43 @@ impl Kubernetes {
         Ok(format!("{}: {reference} scaled to {size}{note}", self.place))
     }
 
-    /// Explains the state of a cluster: its events, and the activity in its status.
-    pub(crate) async fn why(&self, cluster: &RaftCluster, layouts: &[ShardLayout]) -> Result<Vec<String>, Error> {
-        let mut events = self.events("RaftCluster", &cluster.name_any()).await?;
-        for layout in layouts {
-            events.extend(self.events("ShardLayout", &layout.name_any()).await?);
+    /// Explains a tenant, or else the cluster: events, and what the status of each object says.
+    pub(crate) async fn why(
+        &self,
+        cluster: &RaftCluster,
+        layouts: &[ShardLayout],
+        tenant: Option<&ShardLayout>,
+    ) -> Result<Vec<String>, Error> {
+        let (schedules, restores, migrations) = tokio::join!(self.list(), self.list(), self.list());
+        let mut unread = Vec::new();
+        let orders = TenantOrders {
+            schedules: readable(schedules, &mut unread),
+            restores: readable(restores, &mut unread),
+            migrations: readable(migrations, &mut unread),
+        };
+        let mut lines;
+        if let Some(layout) = tenant {
+            lines = event_lines(self.events("ShardLayout", &layout.name_any()).await?);
+            lines.extend(tenant::why(cluster, layout, &orders, Timestamp::now()));
+        } else {
+            let mut events = self.events("RaftCluster", &cluster.name_any()).await?;
+            for layout in layouts {
+                events.extend(self.events("ShardLayout", &layout.name_any()).await?);
+            }
+            lines = why(cluster, layouts, events);
+            lines.extend(orders.troubles(&cluster.name_any(), layouts, Timestamp::now()));
         }
-        Ok(why(cluster, layouts, events))
+        lines.extend(unread);
+        Ok(lines)
+    }
+
+    async fn list<K>(&self) -> Result<Vec<K>, Error>
+    where
+        K: Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()> + Clone + DeserializeOwned + Debug,
+    {
+        let listed = self.api::<K>().list(&ListParams::default()).await;
+        let what = format!("cannot list {}", K::plural(&()));
+        Ok(listed.map_err(|error| self.failed(&what, error))?.items)
     }
 
     async fn events(&self, kind: &str, name: &str) -> Result<Vec<Event>, Error> {
@@ -257,9 +289,15 @@ fn place(context: Option<&str>) -> String {
     )
 }
 
-/// The events from old to new, then the operator's reasons, so that these stay visible at the end of the output. Pure.
-fn why(cluster: &RaftCluster, layouts: &[ShardLayout], mut events: Vec<Event>) -> Vec<String> {
-    let mut lines = Vec::new();
+/// A person who may read only some kinds still gets an answer, which says what it lacks.
+fn readable<K>(listed: Result<Vec<K>, Error>, unread: &mut Vec<String>) -> Vec<K> {
+    listed
+        .map_err(|error| unread.push(error.to_string()))
+        .unwrap_or_default()
+}
+
+/// The newest events, from old to new. Pure.
+fn event_lines(mut events: Vec<Event>) -> Vec<String> {
     let moment = |event: &Event| {
         let micro = event.event_time.as_ref().map(|time| time.0);
         micro
@@ -268,7 +306,7 @@ fn why(cluster: &RaftCluster, layouts: &[ShardLayout], mut events: Vec<Event>) -
     };
     events.sort_by_key(moment);
     let skipped = events.len().saturating_sub(MAX_EVENTS);
-    lines.extend(events.iter().skip(skipped).map(|event| {
+    Vec::from_iter(events.iter().skip(skipped).map(|event| {
         format!(
             "{} {} {}: {}",
             moment(event).strftime("%Y-%m-%d %H:%M:%S"),
@@ -276,7 +314,12 @@ fn why(cluster: &RaftCluster, layouts: &[ShardLayout], mut events: Vec<Event>) -
             event.reason.as_deref().unwrap_or("-"),
             event.message.as_deref().unwrap_or("-"),
         )
-    }));
+    }))
+}
+
+/// The events, then the operator's reasons, so that these stay visible at the end of the output. Pure.
+fn why(cluster: &RaftCluster, layouts: &[ShardLayout], events: Vec<Event>) -> Vec<String> {
+    let mut lines = event_lines(events);
     match &cluster.status {
         None => lines.push(
             "The operator has not looked at it yet; if this stays, see whether it runs: kubectl get deployments -A -l app.kubernetes.io/name=althing-operator".to_owned(),

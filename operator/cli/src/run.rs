@@ -22,14 +22,15 @@ use crate::local::supervisor;
 use crate::maintenance;
 use crate::manifest::{self, Object};
 use crate::show::{
-    ON_THIS_MACHINE, Wanted, cluster_of, not_found, only_cluster, paint, print, print_lines, show, show_status,
-    show_why,
+    ON_THIS_MACHINE, Wanted, cluster_of, explained, not_found, only_cluster, paint, print, print_lines, show,
+    show_status, show_why,
 };
 use crate::sql;
 use crate::target::{self, Facts, Target};
 use crate::ui::Ui;
 use crate::view::members::Host;
 use crate::view::shards::suggested_splits;
+use crate::view::tenant::{self, TenantOrders};
 
 /// The largest YAML file. It has room for thousands of objects.
 const MAX_FILE: u64 = 4 * 1024 * 1024;
@@ -332,12 +333,13 @@ async fn in_kubernetes(context: Option<&str>, namespace: Option<&str>, command: 
                     only_cluster(&clusters, kubernetes.namespace(), kubernetes.place())?.name_any()
                 }
             };
-            let (cluster, layouts) = kubernetes.cluster(&name).await?;
-            let lines = kubernetes.why(&cluster, &layouts).await?;
+            let all = kubernetes.objects(false).await?;
+            let (cluster, layouts, tenant) = explained(&name, all, kubernetes.namespace(), kubernetes.place())?;
+            let lines = kubernetes.why(&cluster, &layouts, tenant.as_ref()).await?;
             if let Some(since) = unusual.since {
                 return maintenance::explain(since, &unusual, &kubernetes, &cluster, lines).await;
             }
-            show_why(&name, &cluster.name_any(), &lines)
+            show_why(&name, &lines)
         }
         Command::Connect { name, keyspace, files } => {
             let (cluster, layouts) = kubernetes.cluster(&name).await?;
@@ -447,16 +449,27 @@ impl Supervised {
                     Some(name) => name,
                     None => only_cluster(&self.declared().await?.0, &self.namespace, ON_THIS_MACHINE)?.name_any(),
                 };
-                let (declared, layouts) = self.cluster_of(&name).await?;
+                let (declared, layouts, tenant) =
+                    explained(&name, self.declared().await?, &self.namespace, ON_THIS_MACHINE)?;
                 let cluster = declared.name_any();
-                let lines = self.client.why(&self.key(&cluster)).await;
-                let mut lines = self.found("RaftCluster", &cluster, lines)?.lines;
-                lines.extend(layouts.iter().flat_map(suggested_splits));
+                let lines = if let Some(layout) = &tenant {
+                    tenant::why(
+                        &declared,
+                        layout,
+                        &TenantOrders::default(),
+                        k8s_openapi::jiff::Timestamp::now(),
+                    )
+                } else {
+                    let lines = self.client.why(&self.key(&cluster)).await;
+                    let mut lines = self.found("RaftCluster", &cluster, lines)?.lines;
+                    lines.extend(layouts.iter().flat_map(suggested_splits));
+                    lines
+                };
                 #[cfg(feature = "kubernetes")]
                 if let Some(since) = unusual.since {
                     return maintenance::explain_here(since, &unusual, &declared, lines).await;
                 }
-                show_why(&name, &cluster, &lines)
+                show_why(&name, &lines)
             }
             Command::Connect {
                 name,
@@ -542,7 +555,7 @@ impl Supervised {
         Ok(here.of(all.clusters, all.layouts))
     }
 
-    /// The cluster that `status` or `why` is about, with its layouts.
+    /// The cluster that a command is about, with its layouts.
     async fn cluster_of(&self, name: &str) -> Result<(RaftCluster, Vec<ShardLayout>), Error> {
         let (clusters, layouts) = self.declared().await?;
         cluster_of(name, &clusters, layouts, &self.namespace, ON_THIS_MACHINE)

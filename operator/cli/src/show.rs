@@ -17,6 +17,8 @@ use crate::view::{hosts, members, objects, shards};
 pub(crate) const ON_THIS_MACHINE: &str = "on this machine";
 /// What a name may mean that leads to a cluster.
 const EITHER: &str = "RaftCluster or ShardLayout";
+/// Before the name of a layout that a cluster may have too.
+const LAYOUT_PREFIX: &str = "shardlayout/";
 /// How often `--watch` looks.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Clears a terminal, and goes to its first line (ECMA-48: ED, CUP).
@@ -189,6 +191,29 @@ pub(crate) fn cluster_of(
     Ok((cluster.clone(), of_cluster(layouts, cluster)))
 }
 
+/// What `why` explains: a cluster with its layouts, or one of these.
+pub(crate) fn explained(
+    name: &str,
+    (clusters, layouts): (Vec<RaftCluster>, Vec<ShardLayout>),
+    namespace: &str,
+    place: &str,
+) -> Result<(RaftCluster, Vec<ShardLayout>, Option<ShardLayout>), Error> {
+    let is_cluster = clusters.iter().any(|cluster| cluster.name_any() == name);
+    let name = name.strip_prefix(LAYOUT_PREFIX).unwrap_or(name);
+    let tenant = layouts
+        .iter()
+        .find(|layout| !is_cluster && layout.name_any() == name)
+        .cloned();
+    let is_home = |cluster: &RaftCluster| {
+        tenant
+            .as_ref()
+            .is_none_or(|tenant| tenant.cluster_name() == cluster.name_any())
+    };
+    let clusters = Vec::from_iter(clusters.into_iter().filter(is_home));
+    let (cluster, layouts) = cluster_of(name, &clusters, layouts, namespace, place)?;
+    Ok((cluster, layouts, tenant))
+}
+
 /// The only cluster of a namespace, for commands that name none.
 pub(crate) fn only_cluster<'a>(
     clusters: &'a [RaftCluster],
@@ -242,12 +267,9 @@ fn status_text(cluster: &RaftCluster, layouts: &[ShardLayout], host: Host, outpu
 }
 
 /// `name` is that of the cluster, or of one of its layouts.
-pub(crate) fn show_why(name: &str, cluster: &str, lines: &[String]) -> Result<(), Error> {
+pub(crate) fn show_why(name: &str, lines: &[String]) -> Result<(), Error> {
     if lines.is_empty() {
         return print(&format!("{name} is as declared: nothing is being done or waited for\n"));
-    }
-    if name != cluster {
-        print(&format!("{name} is a ShardLayout of {cluster}:\n"))?;
     }
     print_lines(lines)
 }
@@ -298,6 +320,14 @@ mod tests {
         assert_eq!(found("k8s"), Some(("k8s".to_owned(), 2)));
         assert_eq!(found("k8s-events"), found("k8s"));
         assert_eq!(found("nothing"), None);
+        let tenant = |name| {
+            let (.., tenant) = explained(name, (clusters.clone(), layouts.clone()), "shop", "here").unwrap();
+            tenant.is_some_and(|layout| layout.spec.keyspace == "events")
+        };
+        assert_eq!(
+            ["k8s", "k8s-events", "shardlayout/k8s-events"].map(tenant),
+            [false, true, true]
+        );
         let error = cluster_of("k8s-events", &[], layouts, "shop", "here")
             .unwrap_err()
             .to_string();

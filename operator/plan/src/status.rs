@@ -1,6 +1,7 @@
 //! Writes what was judged into the status of a resource, for every executor. Pure: the time is a parameter.
 
 use althing_crds::{MemberStatus, RaftClusterStatus, ShardLayoutStatus, ShardState};
+use bytesize::ByteSize;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use crate::layout::{LayoutAssessment, unheard};
@@ -124,6 +125,12 @@ pub fn layout(
             revisions: table.revisions.map(ToOwned::to_owned),
             endpoint: endpoint.filter(|_| table.revisions.is_some()),
             bytes: table.bytes.map(|bytes| size(old.bytes, bytes)),
+            size: table.bytes.map(|bytes| {
+                ByteSize(size(old.bytes, bytes).unsigned_abs())
+                    .display()
+                    .iec_short()
+                    .to_string()
+            }),
             retained_bytes: table.retained_bytes.map(|bytes| size(old.retained_bytes, bytes)),
             shards: table.shards.iter().map(|row| shard(row, &old.shards)).collect(),
             shards_not_listed: clamp(table.not_listed, i32::MAX),

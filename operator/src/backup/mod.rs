@@ -21,11 +21,11 @@ use althing_admin::tenants::KeyspaceQuery;
 use althing_crds::{
     BackupRunStatus, KeyspaceReplacement, RaftBackup, RaftBackupSchedule, RaftRestore, RestorableWindow, names,
 };
-use althing_plan::Reason;
 use althing_plan::backup::run::{self, COMPLETE, FAILED, Finalizer, JobSeen, RunState, RunStep, Wanted, Work};
 use althing_plan::status::conditions;
+use althing_plan::{ConditionStatus, Reason};
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, OwnerReference, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, PostParams};
 use kube::core::{DeserializeGuard, NamespaceResourceScope};
@@ -58,6 +58,9 @@ const LATER: Duration = Duration::from_secs(60);
 const LASTING: [Reason; 4] = [Reason::Hibernating, Reason::NoRoom, Reason::Paused, Reason::JobRefused];
 /// While a Job cannot work, or follows. The watch reports neither the cause nor the progress.
 const WHILE_UNWATCHED: Duration = Duration::from_secs(30);
+
+/// The type of the condition that keeps the cause of the last failed try, through later tries and steps, until one succeeds.
+const ATTEMPT_FAILED: &str = "AttemptFailed";
 
 /// A kind whose objects are worked on once, by a Job.
 pub(crate) trait Run:
@@ -540,9 +543,35 @@ async fn stop<K: Run>(context: &Context, raw: &K, how: DeleteParams) -> Result<(
 /// Writes the status if it differs from the present one, and publishes events for transitions.
 async fn write<K: Run>(context: &Context, raw: &K, world: &ObservedRun, state: &RunState) -> Result<(), Error> {
     let old = raw.run_status().cloned().unwrap_or_default();
-    let new = status(&old, raw.meta().generation, world, state, Time(Timestamp::now()));
+    let mut new = status(&old, raw.meta().generation, world, state, Time(Timestamp::now()));
+    if raw.wanted().work != Work::Follow && !matches!(state, RunState::Complete(_)) {
+        new.conditions
+            .extend(failed_attempt(&old, world, Time(Timestamp::now())));
+    }
     let written = turn::write_status(context, raw, Unseen::Overwrite, &old, &new, |status| &status.conditions);
     written.await.map(drop)
+}
+
+/// The condition [`ATTEMPT_FAILED`], once a try has failed.
+fn failed_attempt(old: &BackupRunStatus, world: &ObservedRun, now: Time) -> Option<Condition> {
+    let before = old
+        .conditions
+        .iter()
+        .find(|condition| condition.type_ == ATTEMPT_FAILED);
+    let cause = match &world.observed.job {
+        JobSeen::Failed { message } => Some(message),
+        JobSeen::Absent | JobSeen::Starting | JobSeen::Running { .. } | JobSeen::Succeeded(_) => {
+            world.written.error.as_ref()
+        }
+    };
+    Some(Condition {
+        type_: ATTEMPT_FAILED.to_owned(),
+        status: ConditionStatus::True.word().to_owned(),
+        reason: Reason::JobFailing.to_string(),
+        message: cause.or(before.map(|before| &before.message))?.clone(),
+        observed_generation: None,
+        last_transition_time: before.map_or(now, |before| before.last_transition_time.clone()),
+    })
 }
 
 /// Computes the new status. Pure: the time is a parameter.

@@ -16,8 +16,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::ListParams;
 use kube::{Api, Resource, ResourceExt};
 
-use super::Run;
 use super::job::{CONTAINER, STATUS_PORT};
+use super::{ATTEMPT_FAILED, Run};
 use crate::certificates::now;
 use crate::cluster::apply::namespace_of;
 use crate::cluster::observe::{Objects, admin_url, leader_url, read};
@@ -59,6 +59,8 @@ pub(crate) struct JobOutput {
     pub(crate) report: TransferReport,
     /// The program has ended for good, and its Job has not.
     pub(super) outlives_program: bool,
+    /// What the program said when it failed last, while its pod is there.
+    pub(super) error: Option<String>,
     /// It follows, and the node of its pod is lost.
     pub(super) is_node_lost: bool,
     /// It follows, and its pod runs, but does not say how far it is.
@@ -190,7 +192,13 @@ pub(super) async fn job<K: Run>(
         return Ok((JobSeen::Absent, JobOutput::default()));
     };
     let follower = (raw.wanted().work == Work::Follow).then_some(admin);
-    let (seen, output) = job_state(context, &job, follower, last_trouble(raw)).await?;
+    let (seen, output) = job_state(
+        context,
+        &job,
+        follower,
+        failed_attempt(raw).or_else(|| last_trouble(raw)),
+    )
+    .await?;
     if output.is_silent && raw.has_followed() {
         let trouble = format!("the pod of Job {name} no longer answers on port {STATUS_PORT}; its node may be lost");
         return Ok((JobSeen::Running { trouble: Some(trouble) }, output));
@@ -246,6 +254,7 @@ pub(crate) async fn job_state(
     let said = last_words(&pods);
     let written = parse(said.as_deref());
     let said = written.failure.clone().or_else(|| said.as_deref().map(last_error));
+    let error = said.clone().filter(|_| !has_succeeded(&pods));
     let is_held_by_sidecar = end.is_none() && follower.is_none() && pods.iter().any(outlives_program);
     let has_ended = is_held_by_sidecar || (end.is_none() && written.is_final == Some(true));
     let seen = match end {
@@ -275,12 +284,24 @@ pub(crate) async fn job_state(
         JobOutput {
             report: written,
             outlives_program: has_ended,
+            error,
             ..JobOutput::default()
         },
     ))
 }
 
-/// What kept the Job from working until now. Kubernetes deletes the pods of some Jobs when these have failed.
+/// The cause of the last try that failed. Kubernetes deletes the pods of some Jobs when these have failed.
+fn failed_attempt<K: Run>(raw: &K) -> Option<String> {
+    let mut conditions = raw.run_status()?.conditions.iter();
+    Some(
+        conditions
+            .find(|condition| condition.type_ == ATTEMPT_FAILED)?
+            .message
+            .clone(),
+    )
+}
+
+/// What kept the Job from working until now.
 pub(super) fn last_trouble<K: Run>(raw: &K) -> Option<String> {
     let mut conditions = raw.run_status()?.conditions.iter();
     let trouble = conditions.find(|condition| condition.type_ == "Degraded" && condition.status == "True");

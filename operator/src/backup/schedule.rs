@@ -50,6 +50,9 @@ const WHILE_WAITING: Duration = Duration::from_secs(5);
 /// After a refusal that only a person can end, and at the latest: no watch reports new keyspaces.
 const LATER: Duration = Duration::from_secs(60);
 
+/// Unless declared otherwise. A weekly test of one keyspace would reach the last of a hundred after two years.
+const ALL_TESTED_WITHIN: Duration = Duration::from_secs(30 * 86_400);
+
 /// On a schedule's continuous backup, with its own name. A recreated object still has that name, and a person's copy has another.
 const ANNOTATION_ORIGINAL: &str = "althing.dev/original";
 
@@ -264,8 +267,9 @@ fn schedule(raw: &RaftBackupSchedule, layout: &ObservedMap) -> Schedule {
         ObservedMap::Layout(_) | ObservedMap::NoLeader => 1,
     };
     let test_every = |test: &althing_crds::RestoreTest| {
-        let share = test.all_within_seconds.map(|all| seconds(all) / keyspaces);
-        share.unwrap_or(Duration::MAX).min(seconds(test.every_seconds))
+        let every = seconds(test.every_seconds);
+        let all_within = test.all_within_seconds.map_or(ALL_TESTED_WITHIN.max(every), seconds);
+        (all_within / keyspaces).min(every)
     };
     Schedule {
         every: seconds(raw.spec.every_seconds),
@@ -318,6 +322,7 @@ fn with_data(cluster: &RaftCluster, layout: &ObservedMap, raw: &RaftBackupSchedu
 }
 
 /// The keyspace of the next restore test. Saved keyspaces take turns by name, and one that has failed is tried again.
+/// One without keys would prove nothing.
 fn tested_keyspace<'a>(
     raw: &'a RaftBackupSchedule,
     layout: &'a ObservedMap,
@@ -333,6 +338,7 @@ fn tested_keyspace<'a>(
     let saved = map
         .keyspaces
         .iter()
+        .filter(|keyspace| keyspace.shards.iter().any(|shard| shard.keys > 0))
         .filter(|keyspace| made(backups, raw).any(|backup| coverage::covers(backup, keyspace)));
     let next = saved
         .map(|keyspace| &keyspace.name)
@@ -534,6 +540,12 @@ mod tests {
             "clusterRef": {"name": "orders"}, "storage": {"s3": {"bucket": "b"}}, "keyspace": (!all_keyspaces).then_some("default"), "test": test,
         });
         let raw = RaftBackupSchedule::new("daily", serde_json::from_value(spec).unwrap());
+        schedule(&raw, &ObservedMap::Layout(map(keyspaces)))
+            .test_every
+            .map(|every| every.as_secs())
+    }
+
+    fn map(keyspaces: u32) -> LayoutStatus {
         let keyspace = |id| {
             json!({
                 "id": id, "name": format!("t{id}"), "state": "Active", "source": "Dense", "desiredShards": 1, "currentShards": 1,
@@ -541,8 +553,21 @@ mod tests {
             })
         };
         let layout = json!({"version": 1, "members": [], "operations": [], "keyspaces": Vec::from_iter((0..keyspaces).map(keyspace))});
-        let layout = ObservedMap::Layout(serde_json::from_value(layout).unwrap());
-        schedule(&raw, &layout).test_every.map(|every| every.as_secs())
+        serde_json::from_value(layout).unwrap()
+    }
+
+    #[test]
+    fn an_empty_default_is_not_tested_in_place_of_a_tenant() {
+        let spec = json!({"clusterRef": {"name": "orders"}, "storage": {}});
+        let mut raw = RaftBackupSchedule::new("daily", serde_json::from_value(spec).unwrap());
+        raw.metadata.uid = Some("u-1".to_owned());
+        let mut full = backup(&raw, Work::Backup, Duration::ZERO);
+        full.status = serde_json::from_value(json!({"keyspaceIds": [1, 2]})).unwrap();
+        let mut map = map(3);
+        "default".clone_into(&mut map.keyspaces[1].name);
+        let shard = json!({"id": 2, "start": "", "end": "", "epoch": 1, "replicas": [], "voters": [], "learners": [], "keys": 7});
+        map.keyspaces[2].shards = vec![serde_json::from_value(shard).unwrap()];
+        assert_eq!(tested_keyspace(&raw, &ObservedMap::Layout(map), &[full], &[]), "t2");
     }
 
     #[test]
@@ -552,7 +577,11 @@ mod tests {
         assert_eq!(test_every(true, &test, 14), Some(43_200));
         assert_eq!(test_every(true, &test, 2), Some(86_400));
         assert_eq!(test_every(false, &test, 1_000), Some(86_400));
-        assert_eq!(test_every(true, &json!({"everySeconds": 86_400}), 1_000), Some(86_400));
+        assert_eq!(test_every(true, &json!({"everySeconds": 86_400}), 1_000), Some(2_592));
+        assert_eq!(
+            test_every(false, &json!({"everySeconds": 31_536_000}), 1),
+            Some(31_536_000)
+        );
         assert_eq!(test_every(true, &Value::Null, 1_000), None);
     }
 }

@@ -86,7 +86,7 @@ pub(super) async fn follow(
     // The target's last snapshot may lack the tenant.
     (record.version, record.stepped_at) = (None, Some(Instant::now()));
     let mut new = old.clone();
-    (new.moved_to, new.revocation) = (Some(to.to_owned()), None);
+    (new.moved_to, new.cluster, new.revocation) = (Some(to.to_owned()), Some(to.to_owned()), None);
     turn::write_status(context, raw, Unseen::Overwrite, &old, &new, |status| &status.conditions).await?;
     shared.ports.lock().remove(&raw.name_any());
     let subject = format!("keyspace {keyspace}");

@@ -39,6 +39,7 @@ pub(super) async fn write(
         raw.meta().generation,
         &Time(Timestamp::now()),
     );
+    new.cluster = Some(raw.cluster_name().to_owned());
     if let Some(turn) = turn {
         turn.binding().describe(&mut new);
         new.backup = turn.backup(&new, old.backup.as_ref().filter(|_| old.tenant_uid == new.tenant_uid));

@@ -189,3 +189,24 @@ async fn rollbacks_whose_cluster_has_no_record_of_them_stay_spent() {
     order(&harness, "done", "blue", json!({}));
     assert_spent(&mut harness, "done").await;
 }
+
+#[tokio::test]
+async fn a_failed_rollback_keeps_its_cause_when_its_pod_is_gone() {
+    let mut harness = with_blue(169).await;
+    start(&mut harness, "back").await;
+    end(&harness, "back-restore", "Active", "another key is needed");
+    harness.edit("pods", "back-restore-x1", |pod| {
+        pod["status"]["containerStatuses"][0]["state"]["terminated"]["exitCode"] = json!(1)
+    });
+    settle(&mut harness, "back").await;
+    harness.remove("pods", "back-restore-x1");
+    let gave_up = json!({"type": "Failed", "status": "True", "message": "Job has reached the specified backoff limit"});
+    // Its last try works for a moment.
+    for status in [json!({"ready": 1}), json!({"conditions": [gave_up]})] {
+        harness.edit("jobs", "back-restore", |job| job["status"] = status);
+        settle(&mut harness, "back").await;
+    }
+    assert_eq!(phase(&harness, "raftrestores", "back"), "Failed");
+    let why = degraded(&harness, "raftrestores", "back");
+    assert!(why.contains("another key is needed"), "{why}");
+}

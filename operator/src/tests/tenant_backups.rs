@@ -190,6 +190,12 @@ async fn a_tenant_is_due_once_its_cluster_has_any_schedule_also_after_a_restart_
     harness.settle_layout("blue").await;
     let due = |harness: &Harness| harness.context.metrics.backups_due.get("shop", "blue");
     assert_eq!(due(&harness), None);
+    let status = harness.object("shardlayouts", "blue")["status"].clone();
+    assert_eq!(
+        [&status["cluster"], &status["size"]],
+        ["orders", "4.0K"],
+        "the columns of kubectl get"
+    );
     declare(
         &harness,
         "raftbackupschedules",

@@ -227,9 +227,16 @@ async fn restore(args: &Restore, kubernetes: &Kubernetes) -> Result<(), Error> {
         ));
     }
     let (storage, schedule) = storage(&args.place.url, &args.in_kubernetes, kubernetes).await?;
-    let cluster = cluster(args.members.cluster.as_deref(), args.in_kubernetes.wait, kubernetes).await?;
     let keyspace = args.members.keyspace.clone();
     let scheduled = schedule.map(|schedule| schedule.spec);
+    let found = cluster(args.members.cluster.as_deref(), args.in_kubernetes.wait, kubernetes).await;
+    let cluster = match (found, &scheduled) {
+        // A whole cluster is restored into another one.
+        (Err(Error::WhichCluster { .. }), Some(spec)) if keyspace.is_some() => {
+            cluster(Some(&spec.cluster_ref.name), args.in_kubernetes.wait, kubernetes).await?
+        }
+        (found, Some(_) | None) => found?,
+    };
     let of_one = scheduled
         .as_ref()
         .and_then(|spec| spec.only_keyspace())

@@ -144,6 +144,8 @@ fn cluster_table(paint: Paint, clusters: &[RaftCluster], namespaces: bool, wide:
             ));
             let observed = status.and_then(|status| status.observed_generation);
             row.extend(ready_cells(conditions, &cluster.metadata, observed));
+            let tenants = status.and_then(|status| status.tenants);
+            row.push(plain(tenants.map(|count| count.to_string()).unwrap_or_default()));
             row.push(born(&cluster.metadata, now));
             if wide {
                 row.push(message(conditions));
@@ -151,7 +153,9 @@ fn cluster_table(paint: Paint, clusters: &[RaftCluster], namespaces: bool, wide:
             row
         })
         .collect();
-    let columns = ["MEMBERS", "SERVING", "VERSION", "LEADER", "READY", "REASON", "AGE"];
+    let columns = [
+        "MEMBERS", "SERVING", "VERSION", "LEADER", "READY", "REASON", "TENANTS", "AGE",
+    ];
     paint.table(&heading(namespaces, &columns, wide), rows)
 }
 
@@ -172,6 +176,12 @@ fn layout_table(paint: Paint, layouts: &[ShardLayout], namespaces: bool, wide: b
             ));
             let observed = status.and_then(|status| status.observed_generation);
             row.extend(ready_cells(conditions, &layout.metadata, observed));
+            row.push(plain(
+                status.and_then(|status| status.size.as_deref()).unwrap_or_default(),
+            ));
+            let saved = status.and_then(|status| status.backup.as_ref()?.restorable.as_ref());
+            let saved = saved.map(|window| age(now.as_second() - window.until.0.as_second()));
+            row.push(plain(saved.unwrap_or_default()));
             row.push(born(&layout.metadata, now));
             if wide {
                 row.push(message(conditions));
@@ -179,7 +189,9 @@ fn layout_table(paint: Paint, layouts: &[ShardLayout], namespaces: bool, wide: b
             row
         })
         .collect();
-    let columns = ["CLUSTER", "KEYSPACE", "SHARDS", "CURRENT", "READY", "REASON", "AGE"];
+    let columns = [
+        "CLUSTER", "KEYSPACE", "SHARDS", "CURRENT", "READY", "REASON", "SIZE", "BACKUP", "AGE",
+    ];
     paint.table(&heading(namespaces, &columns, wide), rows)
 }
 
@@ -213,16 +225,16 @@ mod tests {
     #[test]
     fn tables_have_the_columns_that_kubectl_prints() {
         expect![[r#"
-            NAME     MEMBERS   SERVING   VERSION   LEADER   READY   REASON   AGE
-            orders   3         -         0.2.0     -        -       -        -
+            NAME     MEMBERS   SERVING   VERSION   LEADER   READY   REASON   TENANTS   AGE
+            orders   3         -         0.2.0     -        -       -        -         -
 
-            NAME     CLUSTER   KEYSPACE   SHARDS   CURRENT   READY   REASON   AGE
-            orders   orders    default    1        -         -       -        -
+            NAME     CLUSTER   KEYSPACE   SHARDS   CURRENT   READY   REASON   SIZE   BACKUP   AGE
+            orders   orders    default    1        -         -       -        -      -        -
         "#]]
         .assert_eq(&shown(Output::Table, false, false));
         expect![[r#"
-            NAMESPACE   NAME     MEMBERS   SERVING   VERSION   LEADER   READY   REASON   AGE   MESSAGE
-            default     orders   3         -         0.2.0     -        -       -        -     -
+            NAMESPACE   NAME     MEMBERS   SERVING   VERSION   LEADER   READY   REASON   TENANTS   AGE   MESSAGE
+            default     orders   3         -         0.2.0     -        -       -        -         -     -
         "#]]
         .assert_eq(&shown(Output::Wide, true, true));
     }

@@ -375,3 +375,65 @@ fn a_backup_that_names_no_keyspace_saves_all_and_its_retention_spans_commands() 
         "orders-command"
     );
 }
+
+/// Adds a second cluster, the tenant `blue` of `orders`, and a schedule of `orders` that fails.
+fn with_failing_schedule() -> Bed {
+    let bed = Bed::new();
+    let failing = json!({
+        "type": "Degraded", "status": "True", "reason": "FollowFailed", "message": "no such bucket",
+        "lastTransitionTime": "2026-01-01T00:00:00Z"
+    });
+    let of_orders =
+        json!({"clusterRef": {"name": "orders"}, "keyspace": "blue", "storage": {"s3": {"bucket": "backups"}}});
+    for (kind, name, spec, status) in [
+        (
+            "RaftCluster",
+            "next",
+            json!({"version": "0.2.0", "storage": {"size": "1Gi"}}),
+            json!({}),
+        ),
+        (
+            "ShardLayout",
+            "blue",
+            of_orders.clone(),
+            json!({"backup": {"failure": "its follower fails"}}),
+        ),
+        (
+            "RaftBackupSchedule",
+            "daily",
+            of_orders,
+            json!({"conditions": [failing]}),
+        ),
+    ] {
+        let metadata = json!({"name": name, "namespace": "shop"});
+        let object = json!({"apiVersion": "althing.dev/v1alpha1", "kind": kind, "metadata": metadata, "spec": spec, "status": status});
+        bed.api.put(&format!("{}s", kind.to_lowercase()), object);
+    }
+    bed
+}
+
+#[test]
+fn why_tells_of_failing_backups_for_a_tenant_and_for_its_cluster() {
+    let bed = with_failing_schedule();
+    for (name, part) in [
+        ("blue", "It is not being saved: its follower fails"),
+        ("orders", "why shardlayout/blue"),
+    ] {
+        let said = bed.run(&format!("why {name}")).unwrap();
+        assert!(
+            said.contains(part) && said.contains("daily is degraded (FollowFailed)"),
+            "{said}"
+        );
+    }
+}
+
+#[test]
+fn among_several_clusters_a_rollback_means_that_of_its_schedule() {
+    let bed = with_failing_schedule();
+    bed.run("restore raftbackupschedule/daily --keyspace blue --replace blue-before")
+        .unwrap();
+    let content = bed.api.content();
+    let mut objects = content.objects.iter();
+    let (_, restore) = objects.find(|((resource, ..), _)| resource == "raftrestores").unwrap();
+    assert_eq!(restore["spec"]["clusterRef"]["name"], "orders");
+}
