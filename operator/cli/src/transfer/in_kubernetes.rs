@@ -244,7 +244,7 @@ async fn restore(args: &Restore, kubernetes: &Kubernetes) -> Result<(), Error> {
     let saved = args.place.name.as_deref().or(of_one).map(str::to_owned);
     let names_part = keyspace.is_some() || saved.is_some() || args.revision.is_some() || !args.prefix.is_empty();
     let spec = RaftRestoreSpec {
-        all_keyspaces: args.all_keyspaces || (scheduled.is_some() && !names_part),
+        all_keyspaces: args.all_keyspaces || (!names_part && args.tenant.is_none()),
         pod_template: scheduled.and_then(|spec| spec.pod_template),
         cluster_ref: BackupCluster { name: cluster.clone() },
         replace: keyspace.clone().zip(args.replace.clone()).map(|(keyspace, save_as)| {

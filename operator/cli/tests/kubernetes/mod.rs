@@ -437,3 +437,15 @@ fn among_several_clusters_a_rollback_means_that_of_its_schedule() {
     let (_, restore) = objects.find(|((resource, ..), _)| resource == "raftrestores").unwrap();
     assert_eq!(restore["spec"]["clusterRef"]["name"], "orders");
 }
+
+#[test]
+fn a_restore_that_names_no_keyspace_restores_all() {
+    for (flags, all) in [("", json!(true)), (" --keyspace default", Value::Null)] {
+        let bed = Bed::new();
+        bed.run(&format!("restore pvc/backups{flags}")).unwrap();
+        let content = bed.api.content();
+        let mut objects = content.objects.iter();
+        let (_, restore) = objects.find(|((resource, ..), _)| resource == "raftrestores").unwrap();
+        assert_eq!(restore["spec"]["allKeyspaces"], all);
+    }
+}
