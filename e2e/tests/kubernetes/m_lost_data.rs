@@ -142,7 +142,11 @@ fn a_new_cluster_gets_the_keys_of_an_earlier_backup_and_a_damaged_backup_is_refu
     assert!(held.contains("granted with TTL(600s)"), "{held}");
 
     let backups = testbed.volume_of(SAVED, "backups").unwrap();
-    let mut objects = fs::read_dir(backups.join(format!("default/full/{newest:020}"))).unwrap();
+    let mut fulls = fs::read_dir(backups.join("default/full"))
+        .unwrap()
+        .map(|full| full.unwrap().path());
+    let full = fulls.find(|full| full.to_string_lossy().contains(&format!("/0-{newest:020}-")));
+    let mut objects = fs::read_dir(full.unwrap()).unwrap();
     let damaged = objects.find_map(|object| {
         let path = object.unwrap().path();
         path.extension().is_some_and(|kind| kind == "rows").then_some(path)
