@@ -298,12 +298,12 @@ groups:
           dashboard_url: "GRAFANA/d/althing-keyspaces?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-keyspace={{ $labels.keyspace }}"
   - name: althing-backup
     rules:
-      # The operator adds the interval of the tenant's schedule, so one threshold fits all. The wait outlasts a restart of the
-      # operator, which begins with the older times in the layouts' status.
+      # The operator adds the interval of the tenant's schedule, so one threshold fits all. An idle cluster confirms its state every
+      # 20 minutes. The wait outlasts a restart of the operator, which begins with the older times in the layouts' status.
       - alert: AlthingBackupOverdue
         expr: |
-          time() - max by (namespace, althing_cluster, keyspace) (label_join(althing_keyspace_backup_due_timestamp_seconds unless on (job, instance) althing:silent, "althing_cluster", "", "name")) > 900
-        for: 15m
+          time() - max by (namespace, althing_cluster, keyspace) (label_join(althing_keyspace_backup_due_timestamp_seconds unless on (job, instance) althing:silent, "althing_cluster", "", "name")) > 1500
+        for: 5m
         labels: {severity: critical}
         annotations:
           summary: "Keyspace {{ $labels.keyspace }} of {{ $labels.namespace }}/{{ $labels.althing_cluster }} is not being saved"

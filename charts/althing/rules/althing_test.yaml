@@ -548,11 +548,12 @@ tests:
               description: "Lost pods are started again; members that lose their volume or node are not replaced, and nothing is scaled or upgraded."
               runbook_url: RUNBOOKS/AlthingClusterPaused.md
               dashboard_url: GRAFANA/d/althing-operator?var-namespace=n&var-cluster=c
-  - name: a tenant that was never saved, or has moved away from its backups, is overdue; a followed or daily one is not
+  - name: a tenant that was never saved, or has moved away from its backups, is overdue; a followed, idle or daily one is not
     interval: 1m
     input_series:
       - {series: 'althing_keyspace_backup_due_timestamp_seconds{namespace="n",name="c",keyspace="followed"}', values: '0+60x60'}
       - {series: 'althing_keyspace_backup_due_timestamp_seconds{namespace="n",name="c",keyspace="daily"}', values: '86400x60'}
+      - {series: 'althing_keyspace_backup_due_timestamp_seconds{namespace="n",name="c",keyspace="idle"}', values: '0x21 1200x19 2400x19'}
       - {series: 'althing_keyspace_backup_due_timestamp_seconds{namespace="n",name="c",keyspace="never"}', values: '0x60'}
       - {series: 'althing_keyspace_backup_due_timestamp_seconds{namespace="n",name="c",keyspace="moved"}', values: '0+60x10 stale'}
       - {series: 'althing_keyspace_backup_due_timestamp_seconds{namespace="n",name="d",keyspace="moved"}', values: '_x11 600x49'}

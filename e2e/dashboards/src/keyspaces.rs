@@ -187,7 +187,7 @@ fn usage() -> Row {
         highest(
             "Backups overdue",
             Unit::Seconds,
-            "How much older a declared tenant's last saved state is than its schedule allows. With a continuous backup, about a minute is normal.",
+            "How much older a declared tenant's last saved state is than its schedule allows. With a continuous backup, a minute is normal, and 20 while the whole cluster is idle.",
             r#"time() - max by (keyspace) (althing_keyspace_backup_due_timestamp_seconds{DECLARED,keyspace=~"$keyspace"}) > 0"#,
         )
         .if_empty("No backup is overdue")
