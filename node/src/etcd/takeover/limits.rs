@@ -13,9 +13,9 @@ use crate::storage::file_sizes;
 use althing_api::keyspace::{AuthCommand, AuthState};
 use althing_store::IndexEstimate;
 use althing_store::load::{Change, REVISION_MAX};
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::io;
 
 const MIB: u64 = 1 << 20;
 /// Bytes of a command around the one row that it loads.
