@@ -46,6 +46,11 @@ struct EncodedBatch {
     scopes: Vec<Bytes>,
 }
 
+/// The encoded `ScopeSpans` or `ScopeMetrics` of an export request for one resource.
+pub(crate) fn scopes_of(request: Bytes) -> Result<Vec<Bytes>, prost::DecodeError> {
+    EncodedRequest::decode(request).map(|request| request.batch.scopes)
+}
+
 /// The export response of either signal.
 #[derive(Clone, Message)]
 struct ExportResponse {

@@ -63,8 +63,11 @@ impl Exporters {
                 .map_err(|why| variables.warn(format!("{} are not exported: {why}", signal.name())))
                 .ok()
         });
-        let traces = traces
-            .map(|client| TraceExporter::new(service, client, variables.sampler(sample_ratio), variables.spans()));
+        let traces = traces.and_then(|client| {
+            TraceExporter::new(service, client, variables.sampler(sample_ratio), variables.spans())
+                .map_err(|why| variables.warn(format!("traces are not exported: {why}")))
+                .ok()
+        });
         let metrics = metrics.map(|client| MetricExporter::new(service, client, variables.metrics()));
         Self {
             traces,

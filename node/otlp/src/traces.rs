@@ -1,20 +1,17 @@
-//! Decides what is traced. The SDK makes spans and batches of them.
+//! Decides what is traced. The SDK makes spans and batches of them, and `opentelemetry-otlp` encodes those.
 
-use crate::client::CollectorClient;
+use crate::client::{CollectorClient, scopes_of};
+use crate::connection::causes;
 use crate::settings::{SamplerSettings, SpanSettings};
-use http::HeaderMap;
+use bytes::Bytes;
+use http::{HeaderMap, Request, Response};
 use opentelemetry::Context;
 use opentelemetry::propagation::TextMapPropagator;
 use opentelemetry::trace::{TraceContextExt, TracerProvider};
-use opentelemetry_http::{HeaderExtractor, HeaderInjector};
-use opentelemetry_proto::transform::common::tonic::ResourceAttributesWithSchema;
-use opentelemetry_proto::transform::trace::tonic::group_spans_by_resource_and_scope;
-use opentelemetry_sdk::error::OTelSdkResult;
+use opentelemetry_http::{HeaderExtractor, HeaderInjector, HttpClient, HttpError};
+use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig, WithHttpConfig};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
-use opentelemetry_sdk::trace::{
-    BatchConfigBuilder, BatchSpanProcessor, Sampler, SdkTracer, SdkTracerProvider, SpanData, SpanExporter,
-};
-use prost::Message;
+use opentelemetry_sdk::trace::{BatchConfigBuilder, BatchSpanProcessor, Sampler, SdkTracer, SdkTracerProvider};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::runtime::Handle;
@@ -35,11 +32,17 @@ impl TraceExporter {
         client: CollectorClient,
         settings: SamplerSettings,
         spans: SpanSettings,
-    ) -> Self {
-        let sender = SpanSender {
-            client: Arc::new(client),
-            runtime: Handle::current(),
-        };
+    ) -> Result<Self, String> {
+        let exporter = SpanExporter::builder()
+            .with_http()
+            .with_protocol(Protocol::HttpBinary)
+            .with_endpoint("http://transport.invalid")
+            .with_http_client(SpanTransport {
+                client: Arc::new(client),
+                runtime: Handle::current(),
+            })
+            .build()
+            .map_err(causes)?;
         // Each value replaces the one that the SDK has read from the environment, without bounds.
         let batches = BatchConfigBuilder::default()
             .with_max_queue_size(spans.queue_size)
@@ -47,20 +50,20 @@ impl TraceExporter {
             .with_scheduled_delay(spans.delay)
             .build();
         let provider = SdkTracerProvider::builder()
-            .with_span_processor(BatchSpanProcessor::new(sender, batches))
+            .with_span_processor(BatchSpanProcessor::new(exporter, batches))
             .with_sampler(Sampler::AlwaysOn)
             .with_max_attributes_per_span(spans.attributes_max)
             .with_max_events_per_span(spans.events_max)
             .with_max_links_per_span(spans.links_max)
             .build();
-        Self {
+        Ok(Self {
             tracer: provider.tracer(service),
             provider,
             settings,
             step: (settings.ratio * u64::MAX as f64) as u64,
             // Full, so that the first request is in the share.
             sum: AtomicU64::new(u64::MAX),
-        }
+        })
     }
 
     /// Makes the spans.
@@ -132,22 +135,20 @@ impl TraceExporter {
     }
 }
 
-/// Takes the SDK's batches. The client adds the resource.
+/// Takes the requests of `opentelemetry-otlp`, without the headers that it reads from the environment by rules of its own.
 #[derive(Debug)]
-struct SpanSender {
+struct SpanTransport {
     client: Arc<CollectorClient>,
     /// The SDK exports from a thread that has none.
     runtime: Handle,
 }
 
-impl SpanExporter for SpanSender {
-    async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
-        let grouped = group_spans_by_resource_and_scope(batch, &ResourceAttributesWithSchema::default());
-        let scopes = grouped.into_iter().flat_map(|spans| spans.scope_spans);
-        let scopes = Vec::from_iter(scopes.map(|scope| scope.encode_to_vec().into()));
-        let client = Arc::clone(&self.client);
-        // The client logs a failure, and the SDK would only log it again.
+#[async_trait::async_trait]
+impl HttpClient for SpanTransport {
+    async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
+        let (client, scopes) = (Arc::clone(&self.client), scopes_of(request.into_body())?);
+        // The client repeats a failed request and logs it, and the library would do both again.
         drop(self.runtime.spawn(async move { client.send(scopes).await }).await);
-        Ok(())
+        Ok(Response::default())
     }
 }
