@@ -69,6 +69,9 @@ pub struct S3Storage {
     #[x_kube(validation = Rule::new("self.matches('^https?://[^/@]+/?$')")
         .message("spec.storage.s3.endpoint must be a URL such as https://minio.storage.svc:9000, without a user and a path"))]
     pub endpoint: Option<String>,
+    /// Calls BUCKET.HOST in place of HOST/BUCKET, for servers that demand it. `endpoint` names the server alone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub virtual_hosted_style: Option<bool>,
     /// The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_SESSION_TOKEN.
     /// Without it, the Job uses the cloud identity of its ServiceAccount.
     #[serde(default, skip_serializing_if = "Option::is_none")]
