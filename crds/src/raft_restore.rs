@@ -88,7 +88,7 @@ pub struct RaftRestoreSpec {
     #[x_kube(validation = Rule::new("self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]+)?(Z|[+-][0-9]{2}:[0-9]{2})$')")
         .message("spec.time must be a time such as 2026-01-31T12:00:00Z"))]
     pub time: Option<String>,
-    /// The id of the cluster whose backups to take. Needed if several have written to the storage at the same time; the
+    /// The id of the cluster whose backups to take. Needed if several have written to the storage; the
     /// restore then lists them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^[0-9a-f]{16}$"))]

@@ -24,7 +24,7 @@ pub struct RestoreSource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64), extend("format" = "date-time"))]
     pub time: Option<String>,
-    /// The id of the cluster whose backups to take. Needed if several have written to the storage at the same time; the
+    /// The id of the cluster whose backups to take. Needed if several have written to the storage; the
     /// restore then lists them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^[0-9a-f]{16}$"))]

@@ -26,7 +26,7 @@ pub(crate) use self::cluster::needs_backup;
 use crate::endpoints::Endpoints;
 use crate::error::TransferError;
 use crate::frontend::Frontend;
-use crate::location::{BackupLocation, some_of};
+use crate::location::BackupLocation;
 
 /// What a person has to know of a backup that lacks the users.
 const WITHOUT_USERS: &str =
@@ -103,18 +103,6 @@ pub async fn delete_tenant(url: &str, uid: &str) -> Result<TransferReport, Trans
         deleted: Some(deleted),
         ..TransferReport::default()
     })
-}
-
-/// Warns that a backup of the keyspace `saved` leaves the cluster's other `keyspaces` out.
-pub fn warn_of_left_out(saved: &str, keyspaces: impl IntoIterator<Item = String>) {
-    let is_left_out = |name: &String| name != saved;
-    let others: std::collections::BTreeSet<String> = keyspaces.into_iter().filter(is_left_out).collect();
-    if !others.is_empty() {
-        let names = some_of(&Vec::from_iter(others));
-        warn!(
-            "this saves only the keyspace {saved}, and leaves out {names}\n  add --all-keyspaces, or choose one with --keyspace"
-        );
-    }
 }
 
 /// Carries the request out. A continuous backup ends only if it cannot begin, or its key changes.

@@ -266,10 +266,7 @@ fn the_authorities_of_a_keyspaces_clients_are_those_of_its_secret() {
     assert_eq!(step(&with(Some("old"), Ok(Some("old")))), "nothing");
     for declared in [Some("new"), None] {
         let planned = with(Some("old"), Ok(declared));
-        assert_eq!(
-            step(&planned),
-            "PutKeyspace: the authorities of spec.tls.clientCA have changed"
-        );
+        assert_eq!(step(&planned), "PutKeyspace: the CAs of its clients have changed");
         let (LayoutStep::Put(request), _) = &planned.steps[0] else {
             panic!("{planned:?}");
         };

@@ -45,7 +45,7 @@ const KEY_MODE: i32 = 0o440;
 
 /// How often a backup or restore is tried again before it has failed. Kubernetes waits between tries: a few minutes in all.
 const TRIES: i32 = 4;
-/// Hours after which a follower saves all keys by itself, as the program would do each day: a year. Schedules do it in time.
+/// Hours after which a schedule's follower saves all keys by itself, as any other does each day: a year. Its schedule does it in time.
 const FULL_HOURS: u32 = 8760;
 /// Seconds after which a backup or restore has failed. It would take terabytes to need a day.
 const DEADLINE: i64 = 86_400;
@@ -68,6 +68,8 @@ pub(crate) struct Details {
     pub(crate) keep: Option<BackupRetention>,
     /// Whose backups it saves, and may delete.
     pub(crate) writer: Option<String>,
+    /// Whether a schedule takes the full backups beside it.
+    pub(crate) is_scheduled: bool,
     /// Flags that say what to restore.
     pub(crate) point: Vec<String>,
     /// Whether a restore saves and replaces a keyspace that serves.
@@ -256,11 +258,11 @@ fn arguments(wanted: &Wanted, details: &Details, cluster: &RaftCluster, has_tls:
         format!("--keyspace={}", wanted.keyspace)
     });
     match wanted.work {
-        Work::Follow => arguments.extend([
-            "--follow".to_owned(),
-            format!("--full-every={FULL_HOURS}"),
-            format!("--status-port={STATUS_PORT}"),
-        ]),
+        Work::Follow => {
+            arguments.push("--follow".to_owned());
+            arguments.extend(details.is_scheduled.then(|| format!("--full-every={FULL_HOURS}")));
+            arguments.push(format!("--status-port={STATUS_PORT}"));
+        }
         Work::Backup | Work::Restore | Work::RestoreTest => {}
     }
     if has_tls {
@@ -374,6 +376,9 @@ fn of_s3(s3: &S3Storage) -> Vec<EnvVar> {
         if endpoint.starts_with("http://") {
             variables.push(plain("AWS_ALLOW_HTTP", "true"));
         }
+    }
+    if s3.virtual_hosted_style == Some(true) {
+        variables.push(plain("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true"));
     }
     if s3.ca_secret_name.is_some() {
         let file = format!("{S3_AUTHORITIES}/{}", names::ENTRY_AUTHORITIES);
@@ -524,6 +529,7 @@ mod tests {
             user_secret: Some("root-user".into()),
             keep: Some(BackupRetention::default()),
             writer: Some("schedule/shop/daily".into()),
+            is_scheduled: false,
             point: vec![],
             replaces: false,
             all_keyspaces: false,
@@ -621,6 +627,16 @@ mod tests {
         let labels = template.metadata.and_then(|metadata| metadata.labels);
         let component = labels.and_then(|labels| labels.get("app.kubernetes.io/component").cloned());
         assert_eq!(component.as_deref(), Some("backup"), "members do not have this label");
+    }
+
+    #[test]
+    fn a_follower_without_a_schedule_takes_its_own_full_backups_and_calls_its_bucket_as_declared() {
+        let storage = json!({"s3": {"bucket": "backups", "virtualHostedStyle": true}});
+        let container = container(&built(Work::Follow, storage, "Auto"));
+        let flags = container.args.expect("flags");
+        assert!(!flags.iter().any(|flag| flag.starts_with("--full-every")), "{flags:?}");
+        let style = plain("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true");
+        assert!(container.env.expect("variables").contains(&style));
     }
 
     #[test]

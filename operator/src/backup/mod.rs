@@ -147,6 +147,7 @@ impl Run for RaftBackup {
             replaces: false,
             all_keyspaces: self.spec.only_keyspace().is_none(),
             writer: Some(writer(self)),
+            is_scheduled: schedule_of(self).is_some(),
             pod_template: self.spec.pod_template.clone().unwrap_or_default(),
         }
     }
@@ -156,11 +157,16 @@ impl Run for RaftBackup {
     }
 }
 
-/// Whose backups these are in the storage. A person may have copied a schedule's backup with its label, so the owner decides.
+/// A person may have copied a schedule's backup with its label, so the owner decides.
+fn schedule_of(backup: &RaftBackup) -> Option<&OwnerReference> {
+    let mut owners = backup.owner_references().iter();
+    owners.find(|owner| owner.kind == RaftBackupSchedule::kind(&()))
+}
+
+/// Whose backups these are in the storage.
 fn writer(backup: &RaftBackup) -> String {
     let (namespace, cluster) = (namespace_of(backup), &backup.spec.cluster_ref.name);
-    let mut owners = backup.owner_references().iter();
-    match owners.find(|owner| owner.kind == RaftBackupSchedule::kind(&())) {
+    match schedule_of(backup) {
         Some(own) if own.name == names::cluster_schedule(cluster) => format!("cluster/{namespace}/{cluster}"),
         Some(schedule) => format!("schedule/{namespace}/{}", schedule.name),
         None => {
@@ -216,6 +222,7 @@ impl Run for RaftRestore {
             user_secret: None,
             keep: None,
             writer: None,
+            is_scheduled: false,
             replaces: spec.replace.is_some(),
             all_keyspaces: spec.all_keyspaces,
             pod_template: spec.pod_template.clone().unwrap_or_default(),

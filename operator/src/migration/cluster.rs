@@ -5,6 +5,7 @@ use std::sync::Arc;
 use althing_admin::migration::{DepartureAction, MigrationState};
 use althing_crds::{RaftCluster, ShardLayout, TlsMode, names};
 use althing_plan::Reason;
+use althing_plan::backup::tenant::move_obstacle;
 use althing_plan::layout::Obstacle;
 use althing_plan::migration::state;
 use kube::ResourceExt;
@@ -121,6 +122,7 @@ impl MigrationCluster {
             .tenants
             .iter()
             .find(|tenant| port.is_some() && tenant.port == port && tenant.name != *keyspace);
+        let schedules = context.schedules.of(&namespace_of(layout), to).unwrap_or_default();
         let (reason, message) = if layout.cluster_name() != from {
             (
                 Reason::Moved,
@@ -144,6 +146,8 @@ impl MigrationCluster {
                     names::ANNOTATION_CA_FROM
                 ),
             )
+        } else if let Some(unsaved) = move_obstacle(layout, to, schedules.values()) {
+            (unsaved.reason, unsaved.message)
         } else if let Some(rival) = rival {
             (
                 Reason::KeyspaceTaken,

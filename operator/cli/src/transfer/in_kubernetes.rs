@@ -83,6 +83,7 @@ enum Place {
 struct Server {
     region: Option<String>,
     endpoint: Option<String>,
+    virtual_hosted_style: Option<bool>,
 }
 
 impl Server {
@@ -91,6 +92,8 @@ impl Server {
         Server {
             region: variable("AWS_REGION"),
             endpoint: variable("AWS_ENDPOINT_URL"),
+            virtual_hosted_style: variable("AWS_VIRTUAL_HOSTED_STYLE_REQUEST")
+                .map(|value| ["true", "1", "on", "yes", "y"].contains(&value.to_ascii_lowercase().as_str())),
         }
     }
 }
@@ -110,6 +113,7 @@ fn place(url: &str, secrets: &InKubernetes, server: Server) -> Result<Place, Err
             folder,
             region: server.region,
             endpoint: server.endpoint,
+            virtual_hosted_style: server.virtual_hosted_style,
             secret_name: secrets.s3_secret.clone(),
             ca_secret_name: None,
         };

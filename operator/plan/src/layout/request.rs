@@ -149,7 +149,7 @@ pub(super) fn difference(request: &KeyspaceRequest, present: &KeyspaceStatus) ->
         found.push("spec.limits has changed".to_owned());
     }
     if request.client_authorities != present.client_authorities {
-        found.push("the authorities of spec.tls.clientCA have changed".to_owned());
+        found.push("the CAs of its clients have changed".to_owned());
     }
     if request.access.is_some() && request.access != present.access {
         found.push("who may use it has changed".to_owned());
