@@ -17,9 +17,9 @@ const INLINE_PARTS: u64 = 100;
 const SHORT_BYTES_MIN: u64 = 2 * MIB;
 /// Free pages are kept for the next writes while the files and a copy of sled's rows take less than so many percent of what is live.
 const RELEASE_PERCENT: u64 = 140;
-/// Times its rows that sled's file takes, however new it is.
+/// Times its rows that a new file of sled takes at most.
 pub(super) const SLED_FACTOR: u64 = 2;
-/// The most that it takes in the long run, with its segments cleaned. Below that, a copy takes more room than it gives back.
+/// The most that it takes in the long run, with its segments cleaned. Below that, a copy is made only while the files are out of proportion.
 const CLEANED_SLED_FACTOR: u64 = 3;
 
 /// A member is calm once it has written less than so many bytes of values in each of its looks for `CALM_AFTER`.
@@ -162,6 +162,8 @@ mod tests {
             (fill(400, 100, 0), true, "four times is not"),
             (fill(350, 100, 4_000), false, "beside these values it is little"),
             (fill(350, 100, 1_000), true, "beside these it is not"),
+            (fill(230, 100, 1_000), false, "the files are in proportion"),
+            (fill(230, 100, 700), true, "a later copy would bring them far beyond it"),
             (short(fill(210, 100, 0)), true, "the volume is full"),
             (short(fill(200, 100, 0)), false, "it would give nothing back"),
         ] {
