@@ -19,6 +19,7 @@ use crate::{BATCH_BYTES, BackupError, Change, LeaseId, LeaseRow, LoadBatch, Revi
 use althing_kv::load::revision_after;
 use bytes::Bytes;
 use futures::FutureExt;
+use futures::channel::oneshot;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -273,13 +274,23 @@ impl<'a> Import<'a> {
     /// # Errors
     /// As [`Import::keys`].
     pub async fn follow<T>(&mut self, until: impl Future<Output = T>) -> Result<T, BackupError> {
-        let mut until = std::pin::pin!(until);
-        loop {
-            tokio::select! {
-                outcome = &mut until => return Ok(outcome),
-                changes = self.changes.next() => self.take(changes?).await?,
+        // Side by side: the future goes on while changes are loaded, which for a busy source is always.
+        let (running, mut ended) = oneshot::channel::<()>();
+        let outcome = async {
+            let outcome = until.await;
+            drop(running);
+            Ok::<_, BackupError>(outcome)
+        };
+        let following = async {
+            loop {
+                tokio::select! {
+                    biased;
+                    _ = &mut ended => return Ok::<_, BackupError>(()),
+                    changes = self.changes.next() => self.take(changes?).await?,
+                }
             }
-        }
+        };
+        Ok(futures::future::try_join(outcome, following).await?.0)
     }
 
     /// Loads everything up to the present revision, and follows for a time. Returns whether none of its keys has changed in that.

@@ -7,7 +7,6 @@ use althing_backup::source::etcd::EtcdSource;
 use althing_backup::target::admin::AdminTarget;
 use althing_backup::work::import::Import;
 use futures::future::select_ok;
-use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tracing::info;
 
@@ -39,15 +38,7 @@ impl Examination<'_> {
 
     /// As [`Self::run`], while the copy goes on following.
     pub(crate) async fn repeat(&self, work: &mut Import<'_>) -> Result<(), TransferError> {
-        let (running, ended) = oneshot::channel::<()>();
-        let examine = async {
-            let outcome = self.run().await;
-            drop(running);
-            outcome
-        };
-        let (followed, examined) = tokio::join!(work.follow(async { ended.await.unwrap_or_default() }), examine);
-        followed?;
-        examined.map(drop)
+        work.follow(self.run()).await?.map(drop)
     }
 
     /// The first other member that answers, of those that are named or advertised. Members of Althing compare themselves.

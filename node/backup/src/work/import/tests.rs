@@ -89,6 +89,9 @@ impl Ends {
     }
 }
 
+/// For how many turns of its task a load waits.
+const LOAD_TURNS: usize = 50;
+
 /// Source and target at once.
 #[derive(Clone)]
 struct Move(Arc<Mutex<Ends>>);
@@ -204,6 +207,9 @@ impl ChangeStream for (Move, Revision) {
 #[async_trait]
 impl Target for Move {
     async fn load(&self, batch: &LoadBatch) -> Result<(), BackupError> {
+        for _ in 0..LOAD_TURNS {
+            tokio::task::yield_now().await;
+        }
         let mut ends = self.0.lock();
         ends.work.loaded += batch.leases.len();
         ends.loaded.extend(batch.leases.iter().map(|row| (row.lease, row.ttl)));
@@ -312,4 +318,19 @@ async fn a_value_that_the_target_would_not_take_from_a_client_is_refused_by_its_
         let said = import.keys().await.err().map(|error| error.to_string());
         assert_eq!(said.as_deref().and_then(|said| said.split(" with its").next()), refusal);
     }
+}
+
+#[tokio::test]
+async fn what_an_import_waits_for_goes_on_while_it_loads_changes() {
+    let ends = Move::new(false, 1);
+    let mut import = ends.following(false).await;
+    ends.0.lock().grant(2, 60);
+    let steps = async {
+        for _ in 0..LOAD_TURNS / 2 {
+            tokio::task::yield_now().await;
+        }
+        ends.0.lock().loaded.contains_key(&LeaseId(2))
+    };
+    assert_eq!(import.follow(steps).await, Ok(false), "it has ended before the load");
+    assert_eq!(import.through(), Revision(2));
 }
