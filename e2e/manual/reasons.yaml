@@ -23,7 +23,7 @@ sections:
       NoLeader: The meta group or a shard has no leader.
       NotObserved: The operator could not read the current state.
       ClusterNotFound ClusterDeleting: The referenced RaftCluster is missing, or being deleted.
-      NotSupported: Another installation of the operator has a cluster of the migration.
+      NotSupported: Another installation of the operator has a cluster of the migration, or the source is too old to pass on settings that the target lacks.
       Refused Conflict: The members rejected the request as invalid, or as conflicting with their current state.
       StepFailed StepRefused: The API server or a member rejected a step.
       NameTaken: An object that the operator needs to create belongs to another owner.

@@ -104,6 +104,14 @@ impl MigrationCluster {
         )
     }
 
+    /// Whether only the specs can show that a tenant would lose settings here. Otherwise the mover asks the members.
+    fn may_give_less(&self, source: &Self) -> bool {
+        let is_silent = source.state.as_ref().is_some_and(|state| state.settings.is_none());
+        let specs = source.raw().zip(self.raw()).map(|(from, to)| (&from.spec, &to.spec));
+        is_silent
+            && specs.is_some_and(|(from, to)| from.auto_compaction != to.auto_compaction || from.limits != to.limits)
+    }
+
     /// Why the tenant of a layout cannot move here.
     pub(super) fn refusal(&self, context: &Context, layout: &ShardLayout, source: &Self) -> Option<Obstacle> {
         let (from, to, name, keyspace) = (&source.name, &self.name, layout.name_any(), &layout.spec.keyspace);
@@ -144,6 +152,13 @@ impl MigrationCluster {
                 format!(
                     "the clients of {from} would not accept the members of {to}: both need the same CA, or no TLS. A new RaftCluster gets it by the annotation {}: {from}",
                     names::ANNOTATION_CA_FROM
+                ),
+            )
+        } else if self.may_give_less(source) {
+            (
+                Reason::NotSupported,
+                format!(
+                    "the members of {from} are too old to pass their settings on: upgrade it, or give {to} the same spec.autoCompaction and spec.limits"
                 ),
             )
         } else if let Some(unsaved) = move_obstacle(layout, to, schedules.values()) {
