@@ -357,6 +357,27 @@ async fn a_tenant_without_a_quota_stops_at_its_share_of_the_volume_and_its_neigh
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root, to mount a small file system"]
+async fn a_tenant_whose_long_keys_fill_its_share_leaves_room_for_the_erasure_of_a_neighbour() {
+    use crate::many_tenants::{create_as, replicated};
+    let volume = Small::mount(100);
+    let mut node = node_on(volume.0.path(), 8 * MIB);
+    node.run();
+    node.bootstrap().await;
+    create_as(std::slice::from_ref(&node), "leaves", &replicated(1)).await;
+    let mut random = crate::support::random::Random(1);
+    let refusal = loop {
+        let key = String::from_iter((0..375).map(|_| format!("{:08x}", random.below(1 << 32))));
+        if let Err(status) = node.put(&key, "v").await {
+            break status;
+        }
+    };
+    assert_eq!(refusal.message(), NO_SPACE);
+    node.admin().drop_keyspace("leaves").await.unwrap();
+    crate::erasure::purged(&[&node], |tenant| tenant.erased_at.is_some()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, to mount a small file system"]
 async fn two_tenants_that_fill_their_shares_in_turn_leave_room_for_a_third() {
     use crate::keyspaces::{asked, channel, put};
     let volume = Small::mount(300);

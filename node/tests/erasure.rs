@@ -25,7 +25,7 @@ fn value(text: &str, number: usize) -> String {
     text.repeat(1 + number * 37 % 400)
 }
 
-async fn purged(nodes: &[&Node], is_reached: impl Fn(&PurgedTenant) -> bool) {
+pub(crate) async fn purged(nodes: &[&Node], is_reached: impl Fn(&PurgedTenant) -> bool) {
     eventually("the list shows the erasure", || async {
         let listed = leader_of(nodes, 0)
             .await

@@ -17,7 +17,7 @@ use crate::telemetry::process::MAINTENANCE;
 use althing_admin::history::{EventKind, HistoryEvent};
 use althing_api::keyspace::KeyspaceError;
 use althing_store::{CleaningScope, Defragmented, SledOptions, SledStore, SpaceUse, StateStore, StoreError};
-use due::{OrderSchedule, SLED_FACTOR, StoreFill};
+use due::{OrderSchedule, StoreFill, copy_bytes};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -320,14 +320,14 @@ impl Defragmenter {
             CopyCause::Erasure => self.erase_values(&engine)?,
             CopyCause::Garbage => {}
         }
-        let in_use = SLED_FACTOR * engine.space_use()?.sled_rows;
+        let in_use = copy_bytes(engine.space_use()?);
         let disk_space = &self.volume.disk_space;
         // A copy that no client has asked for must not make the member refuse writes.
         let spares_writes = cause != CopyCause::Client && !self.volume.short_of_space();
         let kept = if spares_writes { disk_space.free_again() } else { 0 };
-        let fits = || disk_space.takes_copy(in_use, kept);
+        let fits = || in_use <= disk_space.room_for_copy(kept);
         let fits = fits() || !spares_writes && disk_space.clear() && fits();
-        let free = disk_space.free().saturating_sub(kept);
+        let free = disk_space.room_for_copy(kept);
         let no_room = || DefragError::NoRoom { in_use, free };
         if !fits {
             return Err(no_room());
@@ -352,6 +352,7 @@ impl Defragmenter {
         let space = tokio::task::block_in_place(|| engine.space_use()).ok()?;
         let on_disk = space.sled_file + space.value_file;
         self.metrics.store_bytes.set(i64::try_from(on_disk).unwrap_or(i64::MAX));
+        self.volume.keep_room_for_copy(copy_bytes(space));
         let is_short = self.volume.short_of_space();
         let fill = StoreFill { space, is_short };
         *self.fill.lock() = Some(fill);

@@ -31,9 +31,6 @@ const STORE_BYTES_MAX: u64 = 64 << 20;
 const UNDER_WAY_BYTES: u64 = 2 << 20;
 /// Bytes that sled may write for one byte applied: its log, and pages that are written again.
 const AMPLIFICATION: u64 = 3;
-/// The copy of a defragmentation needs its rows' bytes, and this share more, as a divisor: for sled's rows and half-filled pages.
-/// A copy that needs more is given up before the volume is full.
-const COPY_SHARE: u64 = 4;
 /// Of what is kept for the state store, one part in so many stays free also while space is being freed.
 const CLEANING_SHARE: u64 = 2;
 /// Bytes beyond the state store's share that are given up for a start on a full volume: what sled writes when it opens, and the
@@ -167,13 +164,10 @@ impl DiskSpace {
         free >= self.floor / CLEANING_SHARE
     }
 
-    /// Whether there is room for a copy of so many bytes of rows, so that at least `kept` bytes stay free.
+    /// Bytes that a copy may take, so that at least `kept` stay free.
     #[must_use]
-    pub(crate) fn takes_copy(&self, bytes: u64, kept: u64) -> bool {
-        self.free()
-            >= kept
-                .max(self.floor / CLEANING_SHARE)
-                .saturating_add(bytes.saturating_add(bytes / COPY_SHARE))
+    pub(crate) fn room_for_copy(&self, kept: u64) -> u64 {
+        self.free().saturating_sub(kept.max(self.floor / CLEANING_SHARE))
     }
 
     /// Whether the log may make a segment that it needs now. As much stays as while space is being freed: a segment that dies gives its room

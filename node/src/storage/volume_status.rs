@@ -90,6 +90,8 @@ pub(crate) struct VolumeStatus {
     free: (AtomicU64, AtomicU64),
     /// Space, as last measured.
     space: RwLock<Volume>,
+    /// Bytes that a copy of sled's rows would take.
+    copy_bytes: AtomicU64,
     /// Whether writes were refused when this was last asked.
     refused: AtomicBool,
     /// The log's writer.
@@ -112,6 +114,7 @@ impl VolumeStatus {
             disk_space: DiskSpace::new(config.data_dir.clone(), config.volume_reserve_bytes),
             free: (AtomicU64::new(u64::MAX), AtomicU64::new(0)),
             space: RwLock::default(),
+            copy_bytes: AtomicU64::new(0),
             refused: AtomicBool::new(false),
             log: WriterStatus::default(),
             store: WriterStatus::default(),
@@ -241,9 +244,15 @@ impl VolumeStatus {
         }
     }
 
-    /// The part of that which tenants share. The rest is for small tenants, and for what the files of stopped ones still grow.
+    /// The part of that which tenants share. The rest is for small tenants, for what the files of stopped ones still grow, and for a
+    /// copy of sled's rows, without which no tenant is erased.
     pub(crate) fn shared_room(&self) -> u64 {
-        self.last_room().saturating_sub(self.reserve / 2)
+        let for_copy = self.copy_bytes.load(Ordering::Relaxed) + (self.disk_space.free_again() - self.reserve);
+        self.last_room().saturating_sub(for_copy.max(self.reserve / 2))
+    }
+
+    pub(crate) fn keep_room_for_copy(&self, bytes: u64) {
+        self.copy_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// See [`DiskSpace::is_exhausted`]. It does not ask the disk.

@@ -18,9 +18,19 @@ const SHORT_BYTES_MIN: u64 = 2 * MIB;
 /// Free pages are kept for the next writes while the files and a copy of sled's rows take less than so many percent of what is live.
 const RELEASE_PERCENT: u64 = 140;
 /// Times its rows that a new file of sled takes at most.
-pub(super) const SLED_FACTOR: u64 = 2;
+const SLED_FACTOR: u64 = 2;
 /// The most that it takes in the long run, with its segments cleaned. Below that, a copy is made only while the files are out of proportion.
 const CLEANED_SLED_FACTOR: u64 = 3;
+
+/// About the garbage of a copy that its cleaning has not reached.
+const COPY_GARBAGE_BYTES: u64 = 6 * MIB;
+
+/// The room that a copy of sled's rows needs. One that needs more is given up before the volume is full.
+pub(super) fn copy_bytes(space: SpaceUse) -> u64 {
+    let bytes = space.sled_rows + space.sled_rows.min(COPY_GARBAGE_BYTES);
+    // For sled's own bytes, and segments that are not full.
+    bytes + bytes / 4
+}
 
 /// A member is calm once it has written less than so many bytes of values in each of its looks for `CALM_AFTER`.
 const CALM_BYTES_MAX: u64 = 2 * MIB;
