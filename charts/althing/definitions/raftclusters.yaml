@@ -35,6 +35,10 @@ spec:
     - jsonPath: .status.conditions[?(@.type=='Ready')].reason
       name: Reason
       type: string
+    - description: keyspaces besides default
+      jsonPath: .status.tenants
+      name: Tenants
+      type: integer
     - jsonPath: .status.conditions[?(@.type=='Ready')].message
       name: Message
       priority: 1
@@ -78,6 +82,616 @@ spec:
                     spec.autoCompaction needs either retention, such as 1h, or revisions, such as
                     100000
                   rule: has(self.retention) != has(self.revisions)
+              backup:
+                description: >-
+                  Saves all keyspaces continuously, by the RaftBackupSchedule NAME-cluster.
+                  Changing or removing it deletes no backup.
+                nullable: true
+                properties:
+                  cron:
+                    description: >-
+                      When full backups begin, such as "30 2 * * *"; every 24 hours if not given. The
+                      first one begins at once.
+                    maxLength: 128
+                    minLength: 1
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: >-
+                        spec.backup.cron must have five fields (minute, hour, day, month, weekday),
+                        such as '30 2 * * *'
+                      rule: self.matches('^(@[a-z]+|[^ ]+( +[^ ]+){4})$')
+                  keep:
+                    description: Retention policy; if not given, any time of the last seven days can be restored.
+                    nullable: true
+                    properties:
+                      backups:
+                        default: 7
+                        description: Number of full backups to keep.
+                        format: int32
+                        maximum: 10000.0
+                        minimum: 1.0
+                        type: integer
+                        x-kubernetes-validations:
+                        - message: spec.keep.backups must be from 1 to 10000
+                          rule: self >= 1 && self <= 10000
+                      days:
+                        description: Also keep what point-in-time recovery needs for this many days.
+                        format: int32
+                        maximum: 3650.0
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                        x-kubernetes-validations:
+                        - message: spec.keep.days must be from 1 to 3650 (ten years)
+                          rule: self >= 1 && self <= 3650
+                    type: object
+                  podTemplate:
+                    description: Changes to the pods of the Jobs.
+                    nullable: true
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Annotations added to the pods.
+                        type: object
+                      env:
+                        description: Environment variables, such as HTTPS_PROXY.
+                        items:
+                          description: EnvVar represents an environment variable present in a Container.
+                          properties:
+                            name:
+                              description: >-
+                                Name of the environment variable. May consist of any printable ASCII characters
+                                except '='.
+                              type: string
+                            value:
+                              description: "Variable references $(VAR_NAME) are expanded using the previously defined environment variables in the container and any service environment variables. If a variable cannot be resolved, the reference in the input string will be unchanged. Double $$ are reduced to a single $, which allows for escaping the $(VAR_NAME) syntax: i.e. \"$$(VAR_NAME)\" will produce the string literal \"$(VAR_NAME)\". Escaped references will never be expanded, regardless of whether the variable exists or not. Defaults to \"\"."
+                              type: string
+                            valueFrom:
+                              description: >-
+                                Source for the environment variable's value. Cannot be used if value is not
+                                empty.
+                              properties:
+                                configMapKeyRef:
+                                  description: Selects a key of a ConfigMap.
+                                  properties:
+                                    key:
+                                      description: The key to select.
+                                      type: string
+                                    name:
+                                      description: "Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names"
+                                      type: string
+                                    optional:
+                                      description: Specify whether the ConfigMap or its key must be defined
+                                      type: boolean
+                                  required:
+                                  - key
+                                  - name
+                                  type: object
+                                fieldRef:
+                                  description: "Selects a field of the pod: supports metadata.name, metadata.namespace, `metadata.labels['<KEY>']`, `metadata.annotations['<KEY>']`, spec.nodeName, spec.serviceAccountName, status.hostIP, status.podIP, status.podIPs."
+                                  properties:
+                                    apiVersion:
+                                      description: Version of the schema the FieldPath is written in terms of, defaults to "v1".
+                                      type: string
+                                    fieldPath:
+                                      description: Path of the field to select in the specified API version.
+                                      type: string
+                                  required:
+                                  - fieldPath
+                                  type: object
+                                fileKeyRef:
+                                  description: >-
+                                    FileKeyRef selects a key of the env file. Requires the EnvFiles feature gate to
+                                    be enabled.
+                                  properties:
+                                    key:
+                                      description: >-
+                                        The key within the env file. An invalid key will prevent the pod from starting.
+                                        The keys defined within a source may consist of any printable ASCII characters
+                                        except '='. During Alpha stage of the EnvFiles feature gate, the key size is
+                                        limited to 128 characters.
+                                      type: string
+                                    optional:
+                                      description: |-
+                                        Specify whether the file or its key must be defined. If the file or key does not exist, then the env var is not published. If optional is set to true and the specified key does not exist, the environment variable will not be set in the Pod's containers.
+
+                                        If optional is set to false and the specified key does not exist, an error will be returned during Pod creation.
+                                      type: boolean
+                                    path:
+                                      description: >-
+                                        The path within the volume from which to select the file. Must be relative and
+                                        may not contain the '..' path or start with '..'.
+                                      type: string
+                                    volumeName:
+                                      description: The name of the volume mount containing the env file.
+                                      type: string
+                                  required:
+                                  - key
+                                  - path
+                                  - volumeName
+                                  type: object
+                                resourceFieldRef:
+                                  description: "Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, limits.ephemeral-storage, requests.cpu, requests.memory and requests.ephemeral-storage) are currently supported."
+                                  properties:
+                                    containerName:
+                                      description: "Container name: required for volumes, optional for env vars"
+                                      type: string
+                                    divisor:
+                                      description: Specifies the output format of the exposed resources, defaults to "1"
+                                      nullable: true
+                                      x-kubernetes-int-or-string: true
+                                    resource:
+                                      description: "Required: resource to select"
+                                      type: string
+                                  required:
+                                  - resource
+                                  type: object
+                                secretKeyRef:
+                                  description: Selects a key of a secret in the pod's namespace
+                                  properties:
+                                    key:
+                                      description: The key of the secret to select from.  Must be a valid secret key.
+                                      type: string
+                                    name:
+                                      description: "Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names"
+                                      type: string
+                                    optional:
+                                      description: Specify whether the Secret or its key must be defined
+                                      type: boolean
+                                  required:
+                                  - key
+                                  - name
+                                  type: object
+                              type: object
+                          required:
+                          - name
+                          type: object
+                        type: array
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Labels added to the pods.
+                        type: object
+                      nodeSelector:
+                        additionalProperties:
+                          type: string
+                        description: Labels that a node must have.
+                        type: object
+                      resources:
+                        description: CPU and memory; requests of 100m and 128Mi if not given.
+                        nullable: true
+                        properties:
+                          claims:
+                            description: |-
+                              Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
+
+                              This field depends on the DynamicResourceAllocation feature gate.
+
+                              This field is immutable. It can only be set for containers.
+                            items:
+                              description: ResourceClaim references one entry in PodSpec.ResourceClaims.
+                              properties:
+                                name:
+                                  description: >-
+                                    Name must match the name of one entry in pod.spec.resourceClaims of the Pod
+                                    where this field is used. It makes that resource available inside a container.
+                                  type: string
+                                request:
+                                  description: >-
+                                    Request is the name chosen for a request in the referenced claim. If empty,
+                                    everything from the claim is made available, otherwise only the result of this
+                                    request.
+                                  type: string
+                              required:
+                              - name
+                              type: object
+                            type: array
+                          limits:
+                            additionalProperties:
+                              description: |-
+                                Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.
+
+                                The serialization format is:
+
+                                ``` <quantity>        ::= <signedNumber><suffix>
+
+                                	(Note that <suffix> may be empty, from the "" case in <decimalSI>.)
+
+                                <digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= "+" | "-" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei
+
+                                	(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)
+
+                                <decimalSI>       ::= m | "" | k | M | G | T | P | E
+
+                                	(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)
+
+                                <decimalExponent> ::= "e" <signedNumber> | "E" <signedNumber> ```
+
+                                No matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.
+
+                                When a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.
+
+                                Before serializing, Quantity will be put in "canonical form". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:
+
+                                - No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.
+
+                                The sign will be omitted unless the number is negative.
+
+                                Examples:
+
+                                - 1.5 will be serialized as "1500m" - 1.5Gi will be serialized as "1536Mi"
+
+                                Note that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.
+
+                                Non-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)
+
+                                This format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation.
+                              x-kubernetes-int-or-string: true
+                            description: "Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/"
+                            type: object
+                          requests:
+                            additionalProperties:
+                              description: |-
+                                Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.
+
+                                The serialization format is:
+
+                                ``` <quantity>        ::= <signedNumber><suffix>
+
+                                	(Note that <suffix> may be empty, from the "" case in <decimalSI>.)
+
+                                <digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= "+" | "-" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei
+
+                                	(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)
+
+                                <decimalSI>       ::= m | "" | k | M | G | T | P | E
+
+                                	(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)
+
+                                <decimalExponent> ::= "e" <signedNumber> | "E" <signedNumber> ```
+
+                                No matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.
+
+                                When a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.
+
+                                Before serializing, Quantity will be put in "canonical form". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:
+
+                                - No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.
+
+                                The sign will be omitted unless the number is negative.
+
+                                Examples:
+
+                                - 1.5 will be serialized as "1500m" - 1.5Gi will be serialized as "1536Mi"
+
+                                Note that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.
+
+                                Non-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)
+
+                                This format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation.
+                              x-kubernetes-int-or-string: true
+                            description: "Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/"
+                            type: object
+                        type: object
+                      serviceAccountName:
+                        description: >-
+                          The ServiceAccount, such as one with rights to the bucket; that of the members
+                          if not given.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      spec:
+                        description: A strategic merge patch of the pod's spec, whose container is called althing.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      tolerations:
+                        description: Tolerated taints; those of the members if not given.
+                        items:
+                          description: >-
+                            The pod this Toleration is attached to tolerates any taint that matches the
+                            triple <key,value,effect> using the matching operator <operator>.
+                          properties:
+                            effect:
+                              description: >-
+                                Effect indicates the taint effect to match. Empty means match all taint
+                                effects. When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
+                              type: string
+                            key:
+                              description: >-
+                                Key is the taint key that the toleration applies to. Empty means match all
+                                taint keys. If the key is empty, operator must be Exists; this combination means to
+                                match all values and all keys.
+                              type: string
+                            operator:
+                              description: >-
+                                Operator represents a key's relationship to the value. Valid operators are
+                                Exists, Equal, Lt, and Gt. Defaults to Equal. Exists is equivalent to wildcard for
+                                value, so that a pod can tolerate all taints of a particular category. Lt and Gt
+                                perform numeric comparisons (requires feature gate
+                                TaintTolerationComparisonOperators).
+                              type: string
+                            tolerationSeconds:
+                              description: >-
+                                TolerationSeconds represents the period of time the toleration (which must be
+                                of effect NoExecute, otherwise this field is ignored) tolerates the taint. By
+                                default, it is not set, which means tolerate the taint forever (do not evict). Zero
+                                and negative values will be treated as 0 (evict immediately) by the system.
+                              format: int64
+                              type: integer
+                            value:
+                              description: >-
+                                Value is the taint value the toleration matches to. If the operator is Exists,
+                                the value should be empty, otherwise just a regular string.
+                              type: string
+                          type: object
+                        type: array
+                    type: object
+                  storage:
+                    description: Where backups are stored. Its folder is required.
+                    properties:
+                      azure:
+                        description: An Azure Blob Storage container.
+                        nullable: true
+                        properties:
+                          account:
+                            description: Name of the storage account.
+                            maxLength: 24
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.azure.account must be the name of a storage account, without its
+                                domain
+                              rule: self.matches('^[a-z0-9]{3,24}$')
+                          container:
+                            description: Name of the container.
+                            maxLength: 63
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.azure.container must be the name of a container, without az:// and
+                                without a folder
+                              rule: self.matches('^[a-z0-9][a-z0-9-]+[a-z0-9]$')
+                          endpoint:
+                            description: The account's URL, if it is not in Azure's public cloud.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.azure.endpoint must be a URL such as
+                                https://ACCOUNT.blob.core.usgovcloudapi.net, without a token
+                              rule: self.matches('^https?://[^@?]+$')
+                          folder:
+                            description: Name prefix in the container; none if not given.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.azure.folder must be a path such as production/orders, without
+                                slashes at its ends
+                              rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                          secretName:
+                            description: >-
+                              The Secret with the entry AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_TOKEN.
+                              Without it, the Job uses workload identity.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - account
+                        - container
+                        type: object
+                      gcs:
+                        description: A Google Cloud Storage bucket.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: Name of the bucket.
+                            maxLength: 222
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.gcs.bucket must be the name of a bucket, without gs:// and without
+                                a folder
+                              rule: self.matches('^[a-z0-9][a-z0-9._-]+[a-z0-9]$')
+                          folder:
+                            description: Name prefix in the bucket; none if not given.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.gcs.folder must be a path such as production/orders, without
+                                slashes at its ends
+                              rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                          secretName:
+                            description: >-
+                              The Secret whose entry GOOGLE_SERVICE_ACCOUNT_KEY has a key in JSON. Without
+                              it, the Job uses workload identity.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                      keySecretName:
+                        description: |-
+                          The Secret whose entry `key` encrypts the backups: 32 random bytes in base64 (`openssl rand -base64 32`). Without one they
+                          are not encrypted. Keep a copy elsewhere: without the key nothing can be restored.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      s3:
+                        description: An S3 or S3-compatible bucket.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: Name of the bucket.
+                            maxLength: 63
+                            minLength: 3
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.s3.bucket must be the name of a bucket, without s3:// and without
+                                a folder
+                              rule: self.matches('^[a-z0-9][a-z0-9.-]*[a-z0-9]$')
+                          caSecretName:
+                            description: >-
+                              The Secret whose entry `ca.crt` has the CA bundle (PEM) that verifies the
+                              server. It replaces the public CAs.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          endpoint:
+                            description: The server's URL, if it is not Amazon's.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.s3.endpoint must be a URL such as https://minio.storage.svc:9000,
+                                without a user and a path
+                              rule: self.matches('^https?://[^/@]+/?$')
+                          folder:
+                            description: Key prefix in the bucket; the whole bucket if not given.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.s3.folder must be a path such as production/orders, without
+                                slashes at its ends
+                              rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                          region:
+                            description: The bucket's region, such as eu-central-1.
+                            maxLength: 63
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          secretName:
+                            description: |-
+                              The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_SESSION_TOKEN.
+                              Without it, the Job uses the cloud identity of its ServiceAccount.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          virtualHostedStyle:
+                            description: >-
+                              Calls BUCKET.HOST in place of HOST/BUCKET, for servers that demand it.
+                              `endpoint` names the server alone.
+                            nullable: true
+                            type: boolean
+                        required:
+                        - bucket
+                        type: object
+                      volume:
+                        description: A volume in the same namespace.
+                        nullable: true
+                        properties:
+                          claimName:
+                            description: The name of its PersistentVolumeClaim.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          folder:
+                            description: Directory in the volume; its root if not given.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.volume.folder must be a path such as production/orders, without
+                                slashes at its ends
+                              rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                        required:
+                        - claimName
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: "spec.storage takes exactly one of `s3: {bucket: ...}`, `gcs`, `azure` and `volume: {claimName: ...}`"
+                      rule: "[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(given, given)"
+                  test:
+                    description: Periodic restore test of the newest backup. The saved keyspaces take turns.
+                    nullable: true
+                    properties:
+                      allWithinSeconds:
+                        description: |-
+                          Each test takes one keyspace. Tests then follow each other so fast that all are reached within this time;
+                          30 days if not given, or everySeconds if that is more.
+                        format: int32
+                        maximum: 31536000.0
+                        minimum: 3600.0
+                        nullable: true
+                        type: integer
+                      clusterRef:
+                        description: >-
+                          The cluster to restore into, in the same namespace; the source cluster if not
+                          given.
+                        nullable: true
+                        properties:
+                          name:
+                            description: Name of the RaftCluster.
+                            maxLength: 40
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      everySeconds:
+                        default: 604800
+                        description: Seconds from one test to the next; a week if not given.
+                        format: int32
+                        maximum: 31536000.0
+                        minimum: 3600.0
+                        type: integer
+                        x-kubernetes-validations:
+                        - message: spec.test.everySeconds must be from 3600 (an hour) to 31536000 (a year)
+                          rule: self >= 3600 && self <= 31536000
+                    type: object
+                  timeZone:
+                    description: The IANA time zone of cron, such as Europe/Berlin; UTC if not given.
+                    maxLength: 64
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  userSecretName:
+                    description: >-
+                      The Secret with username and password of a user with the role root. Only
+                      keyspaces with users and without TLS need it.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                required:
+                - storage
+                type: object
+                x-kubernetes-validations:
+                - message: "spec.backup.storage needs a folder, such as s3: {bucket: backups, folder: production}"
+                  rule: >-
+                    (!has(self.storage.s3) || has(self.storage.s3.folder)) &&
+                    (!has(self.storage.gcs) || has(self.storage.gcs.folder)) && (!has(self.storage.azure) ||
+                    has(self.storage.azure.folder)) && (!has(self.storage.volume) ||
+                    has(self.storage.volume.folder))
+                - message: spec.backup.timeZone is that of spec.backup.cron; write both
+                  rule: "!has(self.timeZone) || has(self.cron)"
               hostNames:
                 description: |-
                   Further host names by which clients reach the keyspace `default` on the shared port; those of the cluster's Services need no
@@ -1013,7 +1627,7 @@ spec:
                 properties:
                   history:
                     description: |-
-                      The id of the cluster whose backups to take. Needed if several have written to the storage at the same time; the
+                      The id of the cluster whose backups to take. Needed if several have written to the storage; the
                       restore then lists them.
                     nullable: true
                     pattern: ^[0-9a-f]{16}$
@@ -1393,6 +2007,12 @@ spec:
                             minLength: 1
                             nullable: true
                             type: string
+                          virtualHostedStyle:
+                            description: >-
+                              Calls BUCKET.HOST in place of HOST/BUCKET, for servers that demand it.
+                              `endpoint` names the server alone.
+                            nullable: true
+                            type: boolean
                         required:
                         - bucket
                         type: object

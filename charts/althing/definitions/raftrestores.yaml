@@ -68,7 +68,7 @@ spec:
                 type: object
               history:
                 description: |-
-                  The id of the cluster whose backups to take. Needed if several have written to the storage at the same time; the
+                  The id of the cluster whose backups to take. Needed if several have written to the storage; the
                   restore then lists them.
                 nullable: true
                 pattern: ^[0-9a-f]{16}$
@@ -519,6 +519,12 @@ spec:
                         minLength: 1
                         nullable: true
                         type: string
+                      virtualHostedStyle:
+                        description: >-
+                          Calls BUCKET.HOST in place of HOST/BUCKET, for servers that demand it.
+                          `endpoint` names the server alone.
+                        nullable: true
+                        type: boolean
                     required:
                     - bucket
                     type: object

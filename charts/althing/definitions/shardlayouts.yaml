@@ -16,7 +16,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - jsonPath: .spec.clusterRef.name
+    - jsonPath: .status.cluster
       name: Cluster
       type: string
     - jsonPath: .spec.keyspace
@@ -34,6 +34,13 @@ spec:
     - jsonPath: .status.conditions[?(@.type=='Ready')].reason
       name: Reason
       type: string
+    - jsonPath: .status.size
+      name: Size
+      type: string
+    - description: the age of the last saved state
+      jsonPath: .status.backup.restorable.until
+      name: Backup
+      type: date
     - jsonPath: .spec.minShards
       name: Min
       priority: 1
@@ -164,6 +171,34 @@ spec:
                   rule: >-
                     self.users.all(user, user.roles.all(role, role == 'root' ||
                     self.roles.exists(known, known.name == role)))
+              autoCompaction:
+                description: |-
+                  Compacts the keyspace's history, for clients that do not. Not given: as in the cluster that it has moved out of, or as in
+                  its present one. Where those do not compact, a delivery to Kamaji keeps 5m.
+                nullable: true
+                properties:
+                  retention:
+                    description: The time to keep, such as 5m or 8h.
+                    maxLength: 16
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: spec.autoCompaction.retention must be a time such as 5m or 8h
+                      rule: self.matches('^[1-9][0-9]{0,5}[smh]$')
+                  revisions:
+                    description: The number of revisions to keep.
+                    format: int64
+                    nullable: true
+                    type: integer
+                    x-kubernetes-validations:
+                    - message: spec.autoCompaction.revisions must be from 1 to 1000000000
+                      rule: self >= 1 && self <= 1000000000
+                type: object
+                x-kubernetes-validations:
+                - message: >-
+                    spec.autoCompaction needs either retention, such as 1h, or revisions, such as
+                    100000
+                  rule: has(self.retention) != has(self.revisions)
               clusterRef:
                 description: The cluster, in the same namespace.
                 properties:
@@ -470,7 +505,7 @@ spec:
                 properties:
                   history:
                     description: |-
-                      The id of the cluster whose backups to take. Needed if several have written to the storage at the same time; the
+                      The id of the cluster whose backups to take. Needed if several have written to the storage; the
                       restore then lists them.
                     nullable: true
                     pattern: ^[0-9a-f]{16}$
@@ -850,6 +885,12 @@ spec:
                             minLength: 1
                             nullable: true
                             type: string
+                          virtualHostedStyle:
+                            description: >-
+                              Calls BUCKET.HOST in place of HOST/BUCKET, for servers that demand it.
+                              `endpoint` names the server alone.
+                            nullable: true
+                            type: boolean
                         required:
                         - bucket
                         type: object
@@ -1004,6 +1045,17 @@ spec:
                     nullable: true
                     type: string
                 type: object
+              watchProgressNotifyInterval:
+                description: |-
+                  Time between progress notifications for idle watches, such as 5s. It holds for new watch streams. Not given: as in the
+                  cluster that the keyspace has moved out of, or as in its present one.
+                maxLength: 8
+                minLength: 1
+                nullable: true
+                type: string
+                x-kubernetes-validations:
+                - message: spec.watchProgressNotifyInterval must be seconds or minutes, such as 5s or 10m
+                  rule: self.matches('^[1-9][0-9]{0,3}[sm]$')
             required:
             - clusterRef
             type: object
@@ -1073,9 +1125,20 @@ spec:
                 nullable: true
                 type: boolean
               backup:
-                description: The tenant's backups, if its cluster has a RaftBackupSchedule.
+                description: The tenant's backups, if its cluster or an earlier one has any.
                 nullable: true
                 properties:
+                  cluster:
+                    description: >-
+                      The RaftCluster whose backups these are. After a move it is the former one,
+                      until the new one has saved the tenant.
+                    nullable: true
+                    type: string
+                  dueAt:
+                    description: When a newer saved state is due. AlthingBackupOverdue fires half an hour later.
+                    format: date-time
+                    nullable: true
+                    type: string
                   failure:
                     description: Why the tenant is not being saved.
                     nullable: true
@@ -1107,6 +1170,10 @@ spec:
                 items:
                   type: string
                 type: array
+              cluster:
+                description: "The RaftCluster in which the tenant lives now: movedTo, or else spec.clusterRef.name."
+                nullable: true
+                type: string
               conditions:
                 default: []
                 description: Ready, Progressing, Degraded.
@@ -1323,6 +1390,10 @@ spec:
                 description: Shards that exist and are not listed, because there are too many for one object.
                 format: int32
                 type: integer
+              size:
+                description: The same for people, such as 1.5G, in powers of 1024.
+                nullable: true
+                type: string
               state:
                 description: >-
                   Changes with each rollback and restore. A RaftRestore names it in

@@ -260,7 +260,11 @@ spec:
           resources:
           - raftbackupschedules
           verbs:
+          - create
+          - delete
+          - get
           - list
+          - patch
           - watch
         - apiGroups:
           - althing.dev

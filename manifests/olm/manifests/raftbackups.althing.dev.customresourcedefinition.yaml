@@ -55,9 +55,7 @@ spec:
             description: One backup of one or all keyspaces.
             properties:
               allKeyspaces:
-                description: >-
-                  Saves all keyspaces, with their layouts and users. With TLS it needs no
-                  userSecretName.
+                description: The same as naming no keyspace.
                 type: boolean
               clusterRef:
                 description: The cluster, in the same namespace.
@@ -102,10 +100,12 @@ spec:
                       rule: self >= 1 && self <= 3650
                 type: object
               keyspace:
-                default: default
-                description: The keyspace.
+                description: >-
+                  The only keyspace to save. If not given, all are saved, with their layouts and
+                  users.
                 maxLength: 40
                 minLength: 1
+                nullable: true
                 type: string
                 x-kubernetes-validations:
                 - message: spec.keyspace must be the name of a keyspace, such as default
@@ -472,6 +472,12 @@ spec:
                         minLength: 1
                         nullable: true
                         type: string
+                      virtualHostedStyle:
+                        description: >-
+                          Calls BUCKET.HOST in place of HOST/BUCKET, for servers that demand it.
+                          `endpoint` names the server alone.
+                        nullable: true
+                        type: boolean
                     required:
                     - bucket
                     type: object
@@ -504,8 +510,8 @@ spec:
                   rule: "[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(given, given)"
               userSecretName:
                 description: >-
-                  The Secret with username and password of a user with the role root, if the
-                  keyspace has users.
+                  The Secret with username and password of a user with the role root, if a
+                  keyspace has users. Saving all with TLS needs none.
                 maxLength: 253
                 minLength: 1
                 nullable: true
@@ -516,7 +522,7 @@ spec:
             type: object
             x-kubernetes-validations:
             - message: spec.allKeyspaces and spec.keyspace both say what to save; write one of them
-              rule: "!has(self.allKeyspaces) || !self.allKeyspaces || self.keyspace == 'default'"
+              rule: "!has(self.allKeyspaces) || !self.allKeyspaces || !has(self.keyspace) || self.keyspace == 'default'"
           status:
             description: Status of a `RaftBackup` or `RaftRestore`.
             nullable: true

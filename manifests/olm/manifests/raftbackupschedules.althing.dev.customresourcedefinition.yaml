@@ -54,12 +54,10 @@ spec:
           declared, and tests that they can be restored.
         properties:
           spec:
-            description: Makes backups of a keyspace, and tests that they can be restored.
+            description: Makes backups of a cluster, and tests that they can be restored.
             properties:
               allKeyspaces:
-                description: >-
-                  Saves all keyspaces, also later ones, with their layouts and users. With TLS it
-                  needs no userSecretName.
+                description: The same as naming no keyspace.
                 type: boolean
               clusterRef:
                 description: The cluster, in the same namespace.
@@ -128,10 +126,12 @@ spec:
                       rule: self >= 1 && self <= 3650
                 type: object
               keyspace:
-                default: default
-                description: The keyspace.
+                description: >-
+                  The only keyspace to save. If not given, all are saved, with their layouts and
+                  users.
                 maxLength: 40
                 minLength: 1
+                nullable: true
                 type: string
                 x-kubernetes-validations:
                 - message: spec.keyspace must be the name of a keyspace, such as default
@@ -502,6 +502,12 @@ spec:
                         minLength: 1
                         nullable: true
                         type: string
+                      virtualHostedStyle:
+                        description: >-
+                          Calls BUCKET.HOST in place of HOST/BUCKET, for servers that demand it.
+                          `endpoint` names the server alone.
+                        nullable: true
+                        type: boolean
                     required:
                     - bucket
                     type: object
@@ -533,15 +539,13 @@ spec:
                 - message: "spec.storage takes exactly one of `s3: {bucket: ...}`, `gcs`, `azure` and `volume: {claimName: ...}`"
                   rule: "[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(given, given)"
               test:
-                description: >-
-                  Periodic restore test of the newest backup. With allKeyspaces, the keyspaces
-                  take turns.
+                description: Periodic restore test of the newest backup. The saved keyspaces take turns.
                 nullable: true
                 properties:
                   allWithinSeconds:
-                    description: >-
-                      With allKeyspaces, each test takes one keyspace. Tests then follow each other
-                      so fast that all are reached within this time.
+                    description: |-
+                      Each test takes one keyspace. Tests then follow each other so fast that all are reached within this time;
+                      30 days if not given, or everySeconds if that is more.
                     format: int32
                     maximum: 31536000.0
                     minimum: 3600.0
@@ -580,8 +584,8 @@ spec:
                 type: string
               userSecretName:
                 description: >-
-                  The Secret with username and password of a user with the role root, if the
-                  keyspace has users.
+                  The Secret with username and password of a user with the role root, if a
+                  keyspace has users. Saving all with TLS needs none.
                 maxLength: 253
                 minLength: 1
                 nullable: true
@@ -592,7 +596,7 @@ spec:
             type: object
             x-kubernetes-validations:
             - message: spec.allKeyspaces and spec.keyspace both say what to save; write one of them
-              rule: "!has(self.allKeyspaces) || !self.allKeyspaces || self.keyspace == 'default'"
+              rule: "!has(self.allKeyspaces) || !self.allKeyspaces || !has(self.keyspace) || self.keyspace == 'default'"
             - message: spec.timeZone is that of spec.cron; write both
               rule: "!has(self.timeZone) || has(self.cron)"
           status:
