@@ -140,9 +140,10 @@ impl Metrics {
         let keyspace_backed_up = Family::<KeyspaceLabels, Gauge>::default();
         let migration_bytes = Family::<MigrationLabels, Gauge>::default();
         let migration_lag = Family::<MigrationLabels, Gauge>::default();
+        let due_times = Family::<KeyspaceLabels, Gauge>::default();
         let metrics = Self {
             migrations: MigrationMetrics::new(migration_bytes.clone(), migration_lag.clone()),
-            backups_due: BackupDueMetrics::default(),
+            backups_due: BackupDueMetrics::new(due_times.clone()),
             reconciles: Family::default(),
             durations: Family::new_with_constructor(|| Histogram::new(BUCKETS)),
             leader: Gauge::default(),
@@ -208,7 +209,7 @@ impl Metrics {
         registry.register(
             "althing_keyspace_backup_due_timestamp_seconds",
             "The time of a declared tenant's last saved state, plus the interval of its schedule; absent if it is to have no backups",
-            metrics.backups_due.due.clone(),
+            due_times,
         );
         registry.register(
             "althing_cluster_members_spare",

@@ -9,14 +9,21 @@ use prometheus_client::metrics::gauge::Gauge;
 
 use super::KeyspaceLabels;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct BackupDueMetrics {
-    pub(super) due: Family<KeyspaceLabels, Gauge>,
+    due: Family<KeyspaceLabels, Gauge>,
     /// By `namespace/layout`.
     known: Arc<Mutex<BTreeMap<String, KeyspaceLabels>>>,
 }
 
 impl BackupDueMetrics {
+    pub(super) fn new(due: Family<KeyspaceLabels, Gauge>) -> Self {
+        Self {
+            due,
+            known: Arc::default(),
+        }
+    }
+
     /// Replaces a layout's series. `due` has its cluster, its keyspace, and the time in seconds since 1970.
     pub(crate) fn set(&self, namespace: &str, layout: &str, due: Option<(&str, &str, i64)>) {
         let (mut known, key) = (self.known.lock(), format!("{namespace}/{layout}"));
