@@ -17,7 +17,7 @@ const DIRECTORY: &str = "_cluster";
 /// The format that this version writes, and the newest that it reads.
 const INDEX_FORMAT: u32 = 1;
 
-/// The keyspaces of a cluster that have a backup.
+/// The keyspaces of a cluster that have a backup, or whose backup has failed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ClusterIndex {
     format: u32,

@@ -14,7 +14,8 @@ use std::collections::BTreeMap;
 /// A tenant that its cluster has purged.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Purge {
-    name: String,
+    /// Of its keyspace.
+    pub name: String,
     /// When an index first had it, in seconds since 1970.
     time: u64,
 }

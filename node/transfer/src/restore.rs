@@ -142,13 +142,19 @@ impl RestoreRun<'_> {
         let successor = list
             .named(keyspace)
             .filter(|tenant| tenant.phase != TenantPhase::Loading);
-        let former = folders::restored_uid(folder, found, list, keyspace).filter(|_| self.request.tenant.is_none());
-        let Some((successor, former)) = successor.zip(former) else {
+        let former = folder.uid(found).filter(|_| self.request.tenant.is_none());
+        let pair = successor.zip(former);
+        let Some((successor, former)) = pair.filter(|(successor, former)| successor.uid != *former) else {
             return Ok(());
         };
-        let was_here = folder.uid(&list.cluster).as_ref() == Some(&former);
         let index = ClusterIndex::read_of(self.storage, Some(found), u64::MAX).await?;
-        if was_here || index.is_some_and(|(_, index)| index.purged.contains_key(&former)) {
+        let recorded = index.and_then(|(_, mut index)| index.purged.remove(&former));
+        let listed = list.purged.iter().find(|purged| purged.uid == former);
+        let purged_name = recorded.map(|purge| purge.name).or(listed.map(|one| one.name.clone()));
+        let was_here = folder.uid(&list.cluster).as_ref() == Some(&former);
+        let is_of_name = folders::restored_uid(folder, found, list, keyspace).is_some();
+        // A rollback's saved copy has a name of its own.
+        if purged_name.as_deref() == Some(keyspace) || is_of_name && (was_here || purged_name.is_some()) {
             return Err(TransferError::refusal(format!(
                 "these backups are of tenant {former}, which is purged or has moved, and {keyspace} is now tenant {}; nothing was \
                  changed\n  if the keys are not another customer's, name their tenant: --tenant {former}, or the field savedTenant",

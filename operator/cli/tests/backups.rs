@@ -173,7 +173,7 @@ fn all_keyspaces_come_back_also_after_an_interruption_and_an_empty_cluster_displ
 #[test]
 fn a_keyspace_is_rolled_back_in_place_only_after_it_is_saved_and_that_can_be_undone() {
     let mut harness = Harness::new();
-    let layout = "apiVersion: althing.dev/v1alpha1\nkind: ShardLayout\nmetadata: {name: blue}\nspec: {clusterRef: {name: t}, keyspace: blue}\n";
+    let layout = "apiVersion: althing.dev/v1alpha1\nkind: ShardLayout\nmetadata: {name: blue}\nspec: {clusterRef: {name: t}, keyspace: blue, deletionPolicy: Delete, deletionGraceSeconds: 0}\n";
     harness.up(32_379, Some(&format!("{}\n---\n{layout}", yaml(1))));
     harness.ready_with(1);
     let folder = tempfile::tempdir().unwrap();
@@ -228,6 +228,17 @@ fn a_keyspace_is_rolled_back_in_place_only_after_it_is_saved_and_that_can_be_und
     let since = written();
     restore("--name fourth --replace fifth").unwrap();
     assert!(written() + since >= acknowledged, "{acknowledged}");
+
+    // The saved copies are not for the name's next tenant.
+    run("delete shardlayout blue").unwrap();
+    harness.comes_to_print(&["tenants", "t"], "Eras");
+    std::fs::write(folder.path().join("blue.yaml"), layout).unwrap();
+    run("apply blue.yaml").unwrap();
+    harness.comes_to_print(&["get", "keyspaces", "blue"], "AsDeclared");
+    for flags in ["--name before", "--name before --replace sixth"] {
+        let refusal = restore(flags).unwrap_err();
+        assert!(refusal.contains("which is purged"), "{flags}: {refusal}");
+    }
 }
 
 #[test]
@@ -246,6 +257,16 @@ fn a_backup_that_names_no_keyspace_saves_all_and_a_saved_range_is_loaded_with_it
         let said = run(line).unwrap();
         assert!(said.contains("blue") && said.contains("default"), "{said}");
     }
+
+    // A file is in the way of the tenant's first backup.
+    let obstacle = folder.path().join("partial/blue");
+    std::fs::create_dir(folder.path().join("partial")).unwrap();
+    std::fs::write(&obstacle, "").unwrap();
+    assert!(run("backup partial").unwrap_err().contains("keyspace blue"));
+    std::fs::remove_file(obstacle).unwrap();
+    assert!(run("backup partial --check").unwrap_err().contains("keyspace blue"));
+    run("backup partial").unwrap();
+    run("backup partial --check").unwrap();
 
     // "empty" without a value, and "lock" with a lease that no double holds.
     let saved =

@@ -353,6 +353,22 @@ impl Backups<'_> {
         }
     }
 
+    /// Refuses to go on in plain text after the writer's encrypted backups. Programs without a name count as one here.
+    fn check_key(&self, stored: &Stored) -> Result<(), BackupError> {
+        let is_own = |backup: &&Manifest| {
+            self.writer.has_written(backup)
+                || self.writer.is_unnamed() && backup.writer().is_none_or(Writer::is_unnamed)
+        };
+        let newest = catalog::newest_full(stored.own.iter().filter(is_own));
+        match newest.filter(|newest| newest.encryption.is_some() && self.key.is_none()) {
+            None => Ok(()),
+            Some(newest) => Err(BackupError::Occupied {
+                object: newest.folder(),
+                why: "it is encrypted, and this backup would not be; give its key, or use another folder".to_owned(),
+            }),
+        }
+    }
+
     /// Writes all keys, and notes each object in the manifest as soon as it is there.
     async fn write_keys(
         &self,
@@ -362,6 +378,7 @@ impl Backups<'_> {
     ) -> Result<Manifest, BackupError> {
         check_successor(stored, head)?;
         check_order(&stored.own, head)?;
+        self.check_key(stored)?;
         let content = manifest.content;
         if let Some(other) = stored.others.iter().find(|other| other.content == content) {
             return Err(BackupError::Occupied {

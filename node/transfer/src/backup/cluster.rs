@@ -86,11 +86,12 @@ async fn with_layouts(cluster: &AdminTarget) -> Result<(TenantList, Vec<Keyspace
 }
 
 /// Writes the index if it has changed or is a day old, and returns it with its time. It waits for a backup of `default`, which shows that the
-/// location is this cluster's: otherwise an empty cluster would displace a good index.
+/// location is this cluster's: otherwise an empty cluster would displace a good index. It also names the tenants whose backups have failed, so that
+/// no check or restore succeeds without them.
 async fn write_index(
     run: &BackupRun<'_>,
     cluster: &AdminTarget,
-    saved_uids: &BTreeSet<String>,
+    [saved_uids, failed_uids]: &[BTreeSet<String>; 2],
 ) -> Result<Option<(u64, ClusterIndex)>, TransferError> {
     let storage = run.storage;
     let before = ClusterIndex::read(storage, u64::MAX).await?;
@@ -116,7 +117,8 @@ async fn write_index(
         )
     });
     let old = before.as_ref().map(|(_, index)| index);
-    let mut index = ClusterIndex::of_tenants(old, &list, indexed.collect(), is_saved);
+    let is_due = |uid: &str| is_saved(uid) || failed_uids.contains(uid);
+    let mut index = ClusterIndex::of_tenants(old, &list, indexed.collect(), is_due);
     let own = ClusterIndex::read_of(storage, Some(&list.cluster), u64::MAX).await?;
     // With the tenants that can be brought back.
     let purges = (
@@ -171,6 +173,7 @@ pub(super) async fn save(run: &BackupRun<'_>, endpoints: &Endpoints) -> Result<T
     let (list, url) = (present(&cluster).await?, &run.request.location.url);
     // A tenant that was deleted meanwhile needs no backup.
     failures.retain(|(uid, _)| list.tenants.iter().any(|tenant| tenant.uid == **uid));
+    let uids = [uids, failures.iter().map(|(uid, _)| (*uid).clone()).collect()];
     let mut failures = Vec::from_iter(failures.into_iter().map(|(_, failure)| failure));
     failures.sort();
     let mut report = TransferReport {
@@ -293,11 +296,14 @@ pub(super) async fn follow(
         let list = async {
             tokio::time::sleep(LIST_INTERVAL).await;
             let (listed, layouts) = with_layouts(&cluster).await?;
-            let saved = listed
-                .tenants
-                .iter()
-                .filter(|tenant| status.state().saved.contains_key(&tenant.keyspace_id));
-            let uids = BTreeSet::from_iter(saved.map(|tenant| tenant.uid.clone()));
+            let uids_of = |is_meant: &dyn Fn(u32) -> bool| {
+                let meant = listed.tenants.iter().filter(|tenant| is_meant(tenant.keyspace_id));
+                BTreeSet::from_iter(meant.map(|tenant| tenant.uid.clone()))
+            };
+            let uids = [
+                uids_of(&|id| status.state().saved.contains_key(&id)),
+                uids_of(&|id| status.state().failures.contains_key(&id)),
+            ];
             let changes = (listed.tenants.clone(), listed.orders, listed.purged, layouts);
             let state = Some((changes, uids.clone(), now() / INDEX_LOOK_SECONDS));
             // Requests to the storage cost money.

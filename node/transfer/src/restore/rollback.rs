@@ -97,6 +97,9 @@ pub(super) async fn roll_back(
         ..RestoreOptions::default()
     };
     let (history, need) = reader.find(point, options).await?;
+    if request.location.name.is_some() {
+        run.check_predecessor(&list, keyspace, &folder, &history).await?;
+    }
     let needs_login = check_login(&target, need, request.no_login_needed).await?;
     (options.history, options.skips_history) = (Some(history.as_str()), true);
 

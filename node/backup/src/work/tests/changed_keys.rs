@@ -52,11 +52,23 @@ async fn follow_until(backups: &Backups<'_>, saved: usize) {
 #[tokio::test]
 async fn all_keys_are_saved_again_with_a_new_key_although_nothing_has_changed() {
     let (etcd, storage, (old, new)) = (Etcd::new(9), in_memory(""), keys());
-    for key in [None, Some(&old), Some(&new), None] {
+    for key in [None, Some(&old), Some(&new)] {
         let saved = save_all(&with_key(&etcd, &storage, key)).await.unwrap();
         assert_eq!(saved.encryption, key.map(Key::encryption));
         assert_restores(&etcd, &storage, key).await;
     }
+}
+
+#[tokio::test]
+async fn a_forgotten_key_writes_nothing_in_plain_text() {
+    let (etcd, storage, (key, _)) = (Etcd::new(9), in_memory(""), keys());
+    save_all(&with_key(&etcd, &storage, Some(&key))).await.unwrap();
+    etcd.change(|history| history.put("k01", 0));
+    let plain = with_key(&etcd, &storage, None);
+    for refusal in [save_all(&plain).await.err(), save_changes(&plain).await.err()] {
+        assert!(refusal.unwrap().to_string().contains("it is encrypted"));
+    }
+    assert_eq!(storage.manifests("orders").await.unwrap().len(), 1);
 }
 
 #[tokio::test]
