@@ -28,7 +28,12 @@ impl<'a> Location<'a> {
             },
         };
         // What stands before an `@` may be a password.
-        let object = text.rsplit_once('@').map(|(_, place)| format!("***@{place}"));
+        let is_scheme = |head: &&str| {
+            head.strip_suffix("://")
+                .is_some_and(|name| name.chars().all(char::is_alphanumeric))
+        };
+        let scheme = text.split_inclusive("://").next().filter(is_scheme).unwrap_or_default();
+        let object = text.rsplit_once('@').map(|(_, place)| format!("{scheme}***@{place}"));
         Err(BackupError::Storage {
             object: object.unwrap_or_else(|| text.to_owned()),
             why,
