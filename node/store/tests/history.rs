@@ -130,7 +130,7 @@ fn a_file_stays_in_proportion_while_keys_are_overwritten_and_compacted() {
         mvcc: Mvcc::open(store.clone(), G).unwrap(),
     };
     let mut sizes = Vec::new();
-    for round in 0..60 {
+    for round in 0..100 {
         overwrite(&keys, round);
         if round % 5 == 4 {
             keys.compact(keys.revision()).unwrap();
@@ -144,8 +144,9 @@ fn a_file_stays_in_proportion_while_keys_are_overwritten_and_compacted() {
         }
     }
     let held = 6 * KEYS * (VALUE_BYTES as u64 + 60);
-    let (first, last) = (sizes[2], sizes[sizes.len() - 1]);
-    assert!(last <= first + first / 2, "it still grows: {sizes:?}");
+    // sled takes up to 40 rounds to reach its level.
+    let (middle, last) = (sizes[sizes.len() / 2], sizes[sizes.len() - 1]);
+    assert!(last <= middle + 2 * SEGMENT_BYTES, "it still grows: {sizes:?}");
     let waiting = 8 * SEGMENT_BYTES;
     assert!(last < 5 * held + waiting, "{held} bytes were held at most: {sizes:?}");
 }
