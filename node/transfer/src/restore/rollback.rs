@@ -97,7 +97,8 @@ pub(super) async fn roll_back(
         ..RestoreOptions::default()
     };
     let (history, need) = reader.find(point, options).await?;
-    if request.location.name.is_some() {
+    // With its own name, a person says that the keyspace was created again for this rollback.
+    if request.location.name.as_deref().is_some_and(|name| name != keyspace) {
         run.check_predecessor(&list, keyspace, &folder, &history).await?;
     }
     let needs_login = check_login(&target, need, request.no_login_needed).await?;
