@@ -51,7 +51,7 @@ pub struct KeyspaceMigrationSpec {
     /// The tenant's ShardLayout, in the same namespace.
     #[schemars(length(max = 40), regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$"))]
     pub layout: String,
-    /// The RaftCluster to which the tenant moves. The layout needs spec.service, and both clusters the same CA.
+    /// The RaftCluster to which the tenant moves. The layout needs spec.service, and both clusters the TLS mode Auto or the same CA.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 40), regex(pattern = r"^[a-z]([-a-z0-9]*[a-z0-9])?$"))]
     pub to_cluster: Option<String>,

@@ -155,8 +155,12 @@ pub fn backup_labels(cluster: &str) -> BTreeMap<String, String> {
 
 /// On the pod of a migration: the cluster that it reads. For its target it has the [`backup_labels`].
 pub const LABEL_MIGRATION_FROM: &str = "althing.dev/migration-from";
-/// On a new cluster in mode `Auto`: the cluster of its namespace whose CA it begins with.
-pub const ANNOTATION_CA_FROM: &str = "althing.dev/ca-from";
+/// The annotation on a `ShardLayout` that states that its clients have restarted since its Secret has the trust root. Its value is
+/// a digest of that root, so it does not count for the next one.
+pub const ANNOTATION_CLIENTS_RESTARTED: &str = "althing.dev/clients-restarted";
+/// The Secret with the CA that the tenants of a namespace trust, and the `ConfigMap` with its certificate. No cluster's object has this
+/// name: a cluster's name has no dot.
+pub const TRUST_ROOT: &str = "trust-root.althing.dev";
 
 /// The name of a member and its pod.
 #[must_use]

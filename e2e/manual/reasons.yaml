@@ -76,10 +76,10 @@ sections:
       Valid: Healthy.
       NotSigned CertificatePending: The operator, or cert-manager, has not issued certificates yet; or a keyspace's new CAs are on their way to the members.
       EndsSoon Ended: A certificate or its CA expires soon, or has expired.
-      AuthorityChanges: A CA rotation is in progress.
+      AuthorityChanges: A CA rotation is in progress, or tenants must restart with a new trust root.
       ClientsMove: Clients must now switch to certificates of the new TLS mode.
       CertificateRefused: A certificate is unsuitable; members keep the previous one.
-      SecretUnavailable: A Secret cannot be read, or has another owner.
+      SecretUnavailable: A Secret cannot be read, or has another owner; or the trust root is lost.
       TlsHeld: TLS can be switched on or off only with all members stopped.
   - title: ShardLayout
     names:
@@ -119,7 +119,7 @@ sections:
     names:
       AnotherMigration: It waits for an earlier migration of its layout, or for one of eight into its target.
       LayoutNotFound: The ShardLayout is missing, or being deleted.
-      NoCommonCA: The tenant's clients would not accept the target's certificates.
+      NoCommonCA: The tenant's clients and the target might not accept each other's certificates.
       AwaitingSwitch: "The copy follows its source, and waits for `spec.switch: Automatic`. An etcd also needs `fence` or `clientsStopped`."
       SourceInUse: The switch waits, because an etcd without a fence is still written to.
       LaterWrites: Keys have changed in the etcd after the switch, or the source of a move has served beside its target.
@@ -136,7 +136,7 @@ sections:
       AddLearner Promote TransferLeader Drain Undrain RemoveMember: Change membership or leadership.
       ApplyServiceAccount ApplyConfigMap ApplyPeerService ApplyClientService ApplyDisruptionBudget ApplyNetworkPolicy ApplyBackupSchedule TakeName: Write the cluster's other objects.
       CreateAuthority PrepareAuthority TrustAuthority SwitchAuthority ForgetAuthority: Create or rotate the CA.
-      SignCertificates SignForKeyspace RestoreSecret: Write certificates.
+      SignCertificates SignForKeyspace RecordTrustRoot RestoreSecret: Write certificates.
       ReadLayouts PutKeyspace CloseKeyspace DropKeyspace: Manage keyspaces.
       UndeleteTenant: A deleted tenant is brought back.
       DeleteKeyspaceSecret DeleteKeyspaceService RedirectKeyspaceService: The Secret or Service of a tenant without a layout is deleted, or that Service follows its members.

@@ -7,8 +7,6 @@ apiVersion: althing.dev/v1alpha1
 kind: RaftCluster
 metadata:
   name: next
-  annotations:
-    althing.dev/ca-from: orders
 spec:
   members: 3
   version: "0.2.0"

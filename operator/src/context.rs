@@ -120,6 +120,15 @@ impl Context {
         self.standings.lock()
     }
 
+    /// Has the clusters with TLS read their Secrets at their next look: those of one namespace, or all.
+    pub(crate) fn read_certificates_again(&self, namespace: Option<&str>) {
+        let prefix = namespace.map(|namespace| format!("{namespace}/")).unwrap_or_default();
+        let clusters: Vec<String> = self.standings().keys().cloned().collect();
+        for cluster in clusters.iter().filter(|cluster| cluster.starts_with(&prefix)) {
+            self.memory.forget(cluster);
+        }
+    }
+
     /// The client of the admin API for the members of a cluster, by `namespace/cluster`.
     pub(crate) fn admin(&self, cluster: &str) -> AdminConnector {
         let standings = self.standings();

@@ -56,6 +56,15 @@ impl Files<'_> {
         };
         let pair = self.sign_one(authority, Holder::Operator)?;
         let client = client(self.cluster, &pair, &trusted);
+        Ok(self.missing_answers(client.as_ref(), pods).await)
+    }
+
+    /// The members that have their files or get them now, and do not answer this client.
+    pub(super) async fn missing_answers(
+        &self,
+        client: Option<&AdminConnector>,
+        pods: &BTreeMap<Ordinal, Pod>,
+    ) -> BTreeSet<Ordinal> {
         let can_mount = |ordinal: Ordinal| {
             let holder = crate::cluster::build::certificate_holder(&self.cluster.name, ordinal, pods.get(&ordinal));
             self.members.pairs.contains_key(&Holder::Member(holder))
@@ -65,13 +74,13 @@ impl Files<'_> {
             .filter(|(ordinal, pod)| has_files(pod, can_mount(**ordinal)));
         let asked: Vec<(Ordinal, Option<String>)> = asked.map(|(ordinal, pod)| (*ordinal, admin_url(pod))).collect();
         let asked = asked.into_iter().map(async |(ordinal, url)| {
-            let answer = match (&client, &url) {
+            let answer = match (client, &url) {
                 (Some(client), Some(url)) => client.at(url).status().await.ok(),
                 (Some(_) | None, Some(_) | None) => None,
             };
             let says_yes = answer.is_some_and(|status| status.name == ordinal.member(&self.cluster.name));
             (!says_yes).then_some(ordinal)
         });
-        Ok(join_all(asked).await.into_iter().flatten().collect())
+        join_all(asked).await.into_iter().flatten().collect()
     }
 }

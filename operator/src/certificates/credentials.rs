@@ -15,12 +15,12 @@ use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt};
 
 use self::grants::{Grant, GrantIssuer, RecipientGrants, Rotation, holder};
-use super::inspect::{Bundle, Pair, bundle, common_name, signed, to_pem};
+use super::inspect::{Authority, Pair, bundle, common_name, is_root_signature, signed, to_pem};
 use super::secrets::{self, OWN, entry, pair};
-use super::{issue, now, provided};
+use super::tenant_trust::{ANNOTATION_FIRST_ROOT, digests};
+use super::{ClusterTrust, TenantTrust, issue, now, provided};
 use crate::cluster::apply::namespace;
 use crate::cluster::build;
-use crate::cluster::member_sets::digest;
 use crate::context::{Context, FIELD_MANAGER};
 use crate::error::Error;
 use crate::ownership::owner;
@@ -34,7 +34,9 @@ pub(super) const ENTRY_RECIPIENTS: &str = "recipients.json";
 const SIGNER: [&str; 2] = ["issuer.crt", "issuer.key"];
 /// The annotation with the `spec.tls.revokedAt` that was followed last.
 const ANNOTATION_REVOKED_AT: &str = "althing.dev/revoked-at";
-/// The annotation of a Secret that has two CAs of the cluster, and a certificate that is newer than both.
+/// The annotation with the cluster's CAs when the Secret was written: `CLUSTER:DIGEST,DIGEST`. Earlier releases have them in `ca.crt`.
+const ANNOTATION_CLUSTER_CAS: &str = "althing.dev/cluster-cas";
+/// By this annotation, the release before tells that a Secret with two CAs has a certificate that is newer than both.
 const ANNOTATION_FOLLOWS_ROTATIONS: &str = "althing.dev/renewed-for-rotation";
 
 /// Without `Debug`: it has private keys.
@@ -94,14 +96,52 @@ impl KeyspaceCredentials {
     }
 }
 
-fn rotation_since(secret: &Secret, trusted: &Bundle) -> Rotation {
-    let before = secrets::trusted(secret);
+/// `cas` are the digests of the cluster's present CAs.
+fn rotation_since(secret: &Secret, cluster: &str, cas: &[String]) -> Rotation {
+    let annotations = secret.annotations();
+    let recorded = annotations
+        .get(ANNOTATION_CLUSTER_CAS)
+        .and_then(|recorded| recorded.split_once(':'));
+    let before: Vec<String> = match recorded {
+        // The tenant has moved here, and its clients go on with what they have.
+        Some((former, _)) if former != cluster => return Rotation::default(),
+        Some((_, before)) => before.split(',').map(str::to_owned).collect(),
+        None => {
+            let mut given = secrets::trusted(secret);
+            // A tool may have dropped the annotation. The root, which has signed itself, tells nothing of rotations.
+            given.retain(|_, ca| !is_root_signature(&ca.certificate));
+            if given.is_empty() {
+                return Rotation::default();
+            }
+            digests(&given)
+        }
+    };
     // An earlier release has written the new CA without a new certificate.
-    let is_missed = before.len() > 1 && !secret.annotations().contains_key(ANNOTATION_FOLLOWS_ROTATIONS);
+    let is_missed = recorded.is_none() && before.len() > 1 && !annotations.contains_key(ANNOTATION_FOLLOWS_ROTATIONS);
     Rotation {
-        has_begun: is_missed || trusted.keys().any(|id| !before.contains_key(id)),
-        has_ended: before.keys().any(|id| !trusted.contains_key(id)),
+        has_begun: is_missed || cas.iter().any(|ca| !before.contains(ca)),
+        has_ended: before.iter().any(|ca| !cas.contains(ca)),
     }
+}
+
+/// What a tenant's Secret records of its cluster's CAs. `inherited` is the tenant's present Secret.
+fn trust_annotations(
+    cluster: &str,
+    trust: &ClusterTrust,
+    keyspace: &KeyspaceStatus,
+    inherited: Option<&Secret>,
+) -> Vec<(String, String)> {
+    let first_root = trust.root_digest().filter(|root| match inherited {
+        Some(secret) => TenantTrust::read(secret).first_root.as_ref() == Some(root),
+        // Otherwise the Secret was lost, and its clients may have run for long.
+        None => {
+            let cas = bundle(keyspace.client_authorities.as_deref().unwrap_or_default().as_bytes());
+            !cas.values().any(|ca| is_issuer(ca, keyspace))
+        }
+    });
+    let cas = format!("{cluster}:{}", trust.ca_digests().join(","));
+    let first_root = first_root.map(|root| (ANNOTATION_FIRST_ROOT.to_owned(), root));
+    Vec::from_iter(first_root.into_iter().chain([(ANNOTATION_CLUSTER_CAS.to_owned(), cas)]))
 }
 
 /// The grants to use from now on: that of the layout's own Secret, and those of its recipients.
@@ -138,13 +178,18 @@ fn renewed(
 
 /// Short names for the CAs of a bundle in PEM.
 pub(crate) fn authority_digests(pem: &str) -> Vec<String> {
-    bundle(pem.as_bytes()).keys().map(|id| digest(&id.0)).collect()
+    digests(&bundle(pem.as_bytes()))
 }
 
-/// A keyspace's CAs but those that the operator has made, in PEM. Their Secret may be gone, so their subject tells them.
+/// Whether the operator has made this CA of a keyspace. Its Secret may be gone, so its subject tells.
+fn is_issuer(ca: &Authority, keyspace: &KeyspaceStatus) -> bool {
+    common_name(&ca.certificate) == Some(issue::issuer_name(&keyspace.name))
+}
+
+/// A keyspace's CAs but those that the operator has made, in PEM.
 pub(crate) fn without_issuers(keyspace: &KeyspaceStatus) -> String {
     let mut authorities = bundle(keyspace.client_authorities.as_deref().unwrap_or_default().as_bytes());
-    authorities.retain(|_, one| common_name(&one.certificate) != Some(issue::issuer_name(&keyspace.name)));
+    authorities.retain(|_, ca| !is_issuer(ca, keyspace));
     String::from_utf8_lossy(&to_pem(&authorities)).into_owned()
 }
 
@@ -187,14 +232,14 @@ fn files(names: [&str; 2], pair: Option<&Pair>) -> Vec<(String, ByteString)> {
         .collect()
 }
 
-/// Brings the Secret up to date. `trusted` has the CAs of members, in PEM; `None` without TLS. Returns `None` while a load may
+/// Brings the Secret up to date. `trust` is `None` without TLS. Returns `None` while a load may
 /// still bring back the Secret's tenant.
 pub(crate) async fn keep_credentials(
     context: &Context,
     cluster: &ValidatedCluster,
     grantee: &Grantee<'_>,
     url: String,
-    trusted: Option<String>,
+    trust: Option<&ClusterTrust>,
 ) -> Result<Option<KeyspaceCredentials>, Error> {
     let (layout, tenant) = (grantee.layout, &grantee.mark);
     let name = names::keyspace_secret(&layout.layout);
@@ -213,8 +258,10 @@ pub(crate) async fn keep_credentials(
     let revoked_at = grantee.revoked_at.or(recorded);
     let present = found.as_ref().filter(|_| is_inherited && revoked_at == recorded);
     let mut entries = BTreeMap::from([(names::ENTRY_ENDPOINT.to_owned(), ByteString(url.into_bytes()))]);
-    let (mut own, mut recipients, mut is_rotating) = (Grant::default(), None, false);
-    if let Some(trusted) = trusted {
+    let (mut own, mut recipients, mut annotations) = (Grant::default(), None, Vec::new());
+    if let Some(trust) = trust {
+        let inherited = found.as_ref().filter(|_| is_inherited);
+        annotations = trust_annotations(&cluster.name, trust, grantee.keyspace, inherited);
         let mut rotation = Rotation::default();
         // The bundles of other modes change for other reasons too.
         if cluster
@@ -222,9 +269,9 @@ pub(crate) async fn keep_credentials(
             .as_ref()
             .is_some_and(|tls| tls.source == CertificateSource::Operator)
         {
-            let authorities = bundle(trusted.as_bytes());
-            is_rotating = authorities.len() > 1;
-            rotation = present.map_or(rotation, |secret| rotation_since(secret, &authorities));
+            rotation = present.map_or(rotation, |secret| {
+                rotation_since(secret, &cluster.name, &trust.ca_digests())
+            });
         }
         let issuer = GrantIssuer {
             cluster,
@@ -234,7 +281,11 @@ pub(crate) async fn keep_credentials(
         };
         (own, recipients) =
             renewed(&issuer, grantee, present).map_err(|error| Error::Certificate(error.to_string()))?;
-        entries.insert(names::ENTRY_AUTHORITIES.to_owned(), ByteString(trusted.into_bytes()));
+        let may_roll_back = !grantee.is_closed_by_default;
+        // Its operator would take the root for a missed rotation, and revoke the certificate.
+        annotations.extend(may_roll_back.then(|| (ANNOTATION_FOLLOWS_ROTATIONS.to_owned(), "true".to_owned())));
+        let trusted = trust.tenant_bundle(may_roll_back);
+        entries.insert(names::ENTRY_AUTHORITIES.to_owned(), ByteString(trusted));
         entries.extend(files(OWN, own.pair.as_ref()));
     }
     let (mut data, mut issuers) = (entries.clone(), own.issuers.clone());
@@ -253,6 +304,9 @@ pub(crate) async fn keep_credentials(
     }
     let is_current = |secret: &&Secret| {
         secret.data.as_ref() == Some(&data)
+            && annotations
+                .iter()
+                .all(|(key, value)| secret.annotations().get(key) == Some(value))
             && build::has_metadata(cluster, &secret.metadata)
             && tenant.is_on(&secret.metadata, cluster.uid.as_deref(), layout)
     };
@@ -269,8 +323,7 @@ pub(crate) async fn keep_credentials(
         secret
             .annotations_mut()
             .extend(revoked_at.map(|at| (ANNOTATION_REVOKED_AT.to_owned(), at.clone())));
-        let mark = is_rotating.then(|| (ANNOTATION_FOLLOWS_ROTATIONS.to_owned(), "true".to_owned()));
-        secret.annotations_mut().extend(mark);
+        secret.annotations_mut().extend(annotations);
         // One that has changed since it was read stays as it is.
         secret.metadata.uid = found.as_ref().and_then(ResourceExt::uid);
         secret.metadata.resource_version = found.as_ref().and_then(ResourceExt::resource_version);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use althing_crds::names;
 use althing_plan::certificates::{AuthorityId, Validity};
 use althing_tls::{CaBundle, Purpose, certified_key, check_host};
 use ring::digest::{SHA256, digest};
@@ -189,10 +190,39 @@ pub(super) fn signed(chain: &[CertificateDer<'_>], trusted: &Bundle) -> Option<S
     found.max_by_key(|signed| signed.valid.ends)
 }
 
-/// How long members accept a certificate; of one that no authority here has signed, its own time.
+/// How long members and tenants accept a certificate; of one that no authority here has signed, its own time.
 pub(super) fn lasts(chain: &[CertificateDer<'_>], trusted: &Bundle) -> Option<Validity> {
     let signed = signed(chain, trusted).map(|signed| signed.valid);
-    signed.or_else(|| validity(chain.first()?))
+    let valid = signed.or_else(|| validity(chain.first()?))?;
+    Some(while_root_signs(chain, valid))
+}
+
+/// Whether a certificate names a trust root as its issuer, the present one or a former one.
+pub(super) fn is_root_signature(certificate: &CertificateDer<'_>) -> bool {
+    x509_parser::parse_x509_certificate(certificate).is_ok_and(|(_, certificate)| {
+        let mut issuer = certificate.issuer().iter_common_name();
+        issuer.any(|name| name.as_str().is_ok_and(|name| name == names::TRUST_ROOT))
+    })
+}
+
+/// When the newest signature of a trust root in a chain is valid. It is the chain's second certificate.
+pub(super) fn root_signature(chain: &[CertificateDer<'_>]) -> Option<Validity> {
+    validity(chain.get(1).filter(|second| is_root_signature(second))?)
+}
+
+/// Ends a certificate's time with that of the root's signature in its chain, if it has one.
+pub(super) fn while_root_signs(chain: &[CertificateDer<'_>], valid: Validity) -> Validity {
+    let ends = root_signature(chain).map_or(valid.ends, |signature| signature.ends.min(valid.ends));
+    Validity { ends, ..valid }
+}
+
+/// Whether a server's certificate leads to one of `roots` through this signature of its CA, at a time when both are valid.
+pub(super) fn leads_to(server: &CertificateDer<'_>, signature: &CertificateDer<'_>, roots: &Bundle) -> bool {
+    let chain = [server.clone(), signature.clone()];
+    let at = chain.iter().filter_map(validity).map(|valid| valid.begins).max();
+    let roots = CaBundle::new(roots.values().map(|root| root.certificate.clone()).collect());
+    let both = roots.ok().zip(at);
+    both.is_some_and(|(roots, at)| find_path(&chain, &roots, at, Purpose::Server).is_ok())
 }
 
 /// Finds the certificates between a certificate and its CA, and returns when the first of them ends.

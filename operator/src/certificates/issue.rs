@@ -8,17 +8,19 @@ use althing_plan::certificates::Holder;
 use althing_tls::TENANT_UNIT_PREFIX;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, date_time_ymd,
+    KeyUsagePurpose, SerialNumber, date_time_ymd,
 };
+use ring::rand::{SecureRandom, SystemRandom};
 
 use super::inspect::{Pair, bundle, signed, validity};
 use crate::cluster::build;
 
 /// How long an authority signs. It is replaced after two thirds of it.
 const AUTHORITY_LIFE: Duration = Duration::from_secs(3650 * 86400);
-/// How long other certificates are valid. They are renewed after two thirds of it, so the operator may be away for four
-/// months.
+/// How long other certificates are valid. They are renewed after two thirds of it at the latest.
 const LIFE: Duration = Duration::from_secs(365 * 86400);
+/// How long the trust root vouches for a cluster's CA. Tenants accept a CA that was rotated out until then.
+pub(super) const SIGNATURE_LIFE: Duration = Duration::from_secs(90 * 86400);
 /// New certificates are valid since an hour, for machines whose clocks are behind.
 const CLOCK_ERROR: Duration = Duration::from_secs(3600);
 /// New authorities are so for a month: members refuse what one signs before it is valid itself. So a cluster can start at
@@ -52,6 +54,66 @@ fn authority_params(cluster: &ValidatedCluster) -> CertificateParams {
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params
+}
+
+/// The same for an authority that exists. That of a cluster of an earlier release may be named after another cluster.
+fn params_of(cluster: &ValidatedCluster, authority: &Pair) -> CertificateParams {
+    let mut params = authority_params(cluster);
+    if let Some(own) = authority.chain().first().and_then(super::inspect::common_name) {
+        params.distinguished_name = name(cluster, &own);
+    }
+    params
+}
+
+/// `None` for a key that another program has written in another form.
+fn key_of(pair: &Pair) -> Option<KeyPair> {
+    KeyPair::from_pem(&String::from_utf8_lossy(&pair.key)).ok()
+}
+
+/// Makes a trust root. It does not expire: a new one means a restart of every tenant's clients.
+pub(super) fn root() -> Result<Pair, rcgen::Error> {
+    let key = KeyPair::generate()?;
+    Ok(pair(&root_params().self_signed(&key)?, &key))
+}
+
+/// They name no namespace, so a root can be restored into another one.
+fn root_params() -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, names::TRUST_ROOT);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+    params
+}
+
+/// Whether [`root`] may have made it.
+pub(super) fn is_root(pair: &Pair) -> bool {
+    let is_named = |root| super::inspect::common_name(root).as_deref() == Some(names::TRUST_ROOT);
+    matches!(&pair.chain()[..], [root] if is_named(root)) && pair.fits() && key_of(pair).is_some()
+}
+
+/// The root's certificate for the name and key of a cluster's authority, in PEM; `None` if a key cannot be read. Below it, a certificate
+/// is valid for servers only.
+pub(super) fn root_signature(
+    cluster: &ValidatedCluster,
+    authority: &Pair,
+    root: &Pair,
+    now: Duration,
+) -> Result<Option<Vec<u8>>, rcgen::Error> {
+    let (Some(key), Some(root_key)) = (key_of(authority), key_of(root)) else {
+        return Ok(None);
+    };
+    let mut params = params_of(cluster, authority);
+    params.use_authority_key_identifier_extension = true;
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    // By default it follows from the key, which the root signs again and again.
+    let mut serial = [0; 16];
+    SystemRandom::new()
+        .fill(&mut serial)
+        .map_err(|_| rcgen::Error::RingUnspecified)?;
+    params.serial_number = Some(SerialNumber::from_slice(&serial));
+    set_validity(&mut params, now.saturating_sub(CLOCK_ERROR), now + SIGNATURE_LIFE);
+    let signature = params.signed_by(&key, &Issuer::new(root_params(), root_key))?;
+    Ok(Some(signature.pem().into_bytes()))
 }
 
 /// Makes a certificate that the authority signs; `None` if this authority cannot sign.
@@ -127,16 +189,10 @@ fn sign(
     let Some(valid) = authority.chain().first().and_then(validity) else {
         return Ok(None);
     };
-    // Other programs write keys in other forms.
-    let Ok(key) = KeyPair::from_pem(&String::from_utf8_lossy(&authority.key)) else {
+    let Some(key) = key_of(authority) else {
         return Ok(None);
     };
-    let mut issuer = authority_params(cluster);
-    // It may be named after another cluster of the namespace.
-    if let Some(own) = authority.chain().first().and_then(super::inspect::common_name) {
-        issuer.distinguished_name = name(cluster, &own);
-    }
-    let issuer = Issuer::new(issuer, key);
+    let issuer = Issuer::new(params_of(cluster, authority), key);
     let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name = subject;
     params.use_authority_key_identifier_extension = true;

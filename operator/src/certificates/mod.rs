@@ -16,8 +16,9 @@ mod keyspaces;
 mod provided;
 pub(crate) mod readers;
 mod secrets;
-mod shared_authority;
 mod standing;
+mod tenant_trust;
+mod trust_root;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -30,7 +31,7 @@ use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt};
 
-use self::inspect::{Bundle, Pair, bundle, has_hosts, id, signed, validity};
+use self::inspect::{Bundle, Pair, bundle, has_hosts, id, signed, validity, while_root_signs};
 use self::provided::Provided;
 use self::secrets::{Authorities, ClientFiles, MemberFiles};
 use crate::cluster::apply::namespace;
@@ -47,6 +48,8 @@ pub(crate) use self::credentials::{
 pub(crate) use self::issue::OPERATOR;
 pub(crate) use self::keyspaces::client_authorities;
 pub(crate) use self::standing::Standing;
+pub(crate) use self::tenant_trust::{ClusterTrust, TenantTrust};
+pub(crate) use self::trust_root::TrustRoot;
 
 /// The most steps of a turn. A new cluster takes four; a defect must not keep a turn busy.
 const MAX_STEPS: usize = 8;
@@ -112,6 +115,8 @@ struct Files<'a> {
     cluster: &'a ValidatedCluster,
     policy: &'a TlsPolicy,
     source: Source,
+    /// Present while the operator signs.
+    root: Option<TrustRoot>,
     members: MemberFiles,
     clients: ClientFiles,
     /// The resource version of the members' Secret.
@@ -144,6 +149,7 @@ pub(crate) async fn keep(
             let mut pause = None;
             if !cluster.deleting {
                 pause = files.work(objects, outcome).await;
+                files.confirm_root(&objects.pods, outcome).await;
                 files.keep_keyspaces(layouts, outcome).await;
             }
             files.standing(pause, before)
@@ -191,6 +197,7 @@ impl<'a> Files<'a> {
             cluster,
             policy,
             source: Source::Operator(Authorities::default()),
+            root: None,
             members: MemberFiles {
                 since: Duration::MAX,
                 ..MemberFiles::default()
@@ -210,6 +217,9 @@ impl<'a> Files<'a> {
         }
         if let Some(readers) = readers::cas(context).await.filter(|cas| *cas != files.members.readers) {
             files.members.readers = readers;
+            files.stale.insert(name.clone());
+        }
+        if policy.source != CertificateSource::Operator && !std::mem::take(&mut files.members.shown_root).is_empty() {
             files.stale.insert(name.clone());
         }
         // Clients have their time again if its beginning is lost.
@@ -246,7 +256,14 @@ impl<'a> Files<'a> {
         self.source = match &policy.source {
             CertificateSource::Operator => {
                 let secret = self.find(names::authority_secret(&cluster.name)).await?;
-                Source::Operator(secret.as_ref().map(Authorities::read).unwrap_or_default())
+                // Tenants would refuse a certificate without the root's signature.
+                match TrustRoot::keep(context, cluster).await? {
+                    Ok(root) => {
+                        self.root = Some(root);
+                        Source::Operator(secret.as_ref().map(Authorities::read).unwrap_or_default())
+                    }
+                    Err(held) => Source::Nowhere(held),
+                }
             }
             CertificateSource::CertManager(issuer) => {
                 let found = cert_manager::find(context, cluster, issuer, &self.members, now).await?;
@@ -421,14 +438,17 @@ impl<'a> Files<'a> {
         let certificate = chain.first()?;
         let own = validity(certificate)?;
         let signed = signed(&chain, &self.members.trusted);
-        let valid = signed.as_ref().map_or(own, |signed| signed.valid);
+        let valid = while_root_signs(&chain, signed.as_ref().map_or(own, |signed| signed.valid));
         let signer = signed.map(|signed| signed.by);
         let (signer, is_outdated) = match &self.source {
             Source::Elsewhere(provided) if provided.pair == *pair => (Some(provided.signer.clone()), false),
             Source::Elsewhere(_) => (signer, true),
             Source::Operator(_) | Source::Nowhere(_) => {
                 let is_outdated = match holder {
-                    Holder::Member(_) => self.members.hosts != self.policy.hosts.join(","),
+                    Holder::Member(_) => {
+                        self.members.hosts != self.policy.hosts.join(",")
+                            || self.root.as_ref().is_some_and(|root| root.must_sign(pair, now()))
+                    }
                     Holder::Clients => self.clients.trusted != self.members.trusted,
                     // Earlier ones have no name.
                     Holder::Operator => !has_hosts(certificate, &issue::hosts(self.cluster, holder)),
@@ -446,12 +466,8 @@ impl<'a> Files<'a> {
     async fn take(&mut self, step: Step) -> Result<(), Error> {
         match step {
             Step::CreateAuthority => {
-                let first = self
-                    .shared_authority()
-                    .await?
-                    .map_or_else(|| self.new_authority(), Ok)?;
                 let authorities = Authorities {
-                    current: Some(first),
+                    current: Some(self.new_authority()?),
                     next: None,
                     renewed_at: self.policy.authority_renewed_at.clone(),
                 };
@@ -569,7 +585,11 @@ impl<'a> Files<'a> {
         if let Source::Elsewhere(provided) = &self.source {
             return Ok(provided.pair.clone());
         }
-        self.made(issue::certificate(self.cluster, holder, self.key_of(signer)?, now()))
+        let pair = self.made(issue::certificate(self.cluster, holder, self.key_of(signer)?, now()))?;
+        match holder {
+            Holder::Member(_) => self.with_root_signatures(pair, signer),
+            Holder::Operator | Holder::Clients => Ok(pair),
+        }
     }
 
     /// One of the cluster's own authorities, with its key.
@@ -580,7 +600,7 @@ impl<'a> Files<'a> {
         found.ok_or_else(|| Error::Stale("the key of an authority is gone".to_owned()))
     }
 
-    fn made(&self, made: Result<Option<Pair>, rcgen::Error>) -> Result<Pair, Error> {
+    fn made<T>(&self, made: Result<Option<T>, rcgen::Error>) -> Result<T, Error> {
         let made = made.map_err(|error| Error::Certificate(error.to_string()))?;
         made.ok_or_else(|| {
             let name = names::authority_secret(&self.cluster.name);

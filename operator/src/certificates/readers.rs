@@ -61,10 +61,7 @@ pub(crate) async fn keep(context: &Context, known: Option<String>) -> Option<Str
             "the Secret has no CA in ca.crt, so members take no reader's certificate; add one, or delete the Secret"
         );
     }
-    let clusters: Vec<String> = context.standings().keys().cloned().collect();
-    for cluster in clusters {
-        context.memory().forget(&cluster);
-    }
+    context.read_certificates_again(None);
     secret.resource_version()
 }
 

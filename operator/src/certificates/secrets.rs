@@ -2,10 +2,11 @@
 //!
 //! | Secret | holds | read by |
 //! |---|---|---|
+//! | `trust-root.althing.dev` | the key of the CA that tenants trust; one for each namespace | the operator |
 //! | `<cluster>-ca` | the keys of the cluster's own authority, and of the authority that follows it | the operator |
-//! | `<cluster>-members` | a certificate for each member and for the operator, the authorities to trust, and those of readers | the operator; each pod mounts its own part |
+//! | `<cluster>-members` | a certificate for each member and for the operator, the authorities to trust, those of readers, and the root whose signature members show | the operator; each pod mounts its own part |
 //! | `<cluster>-client` | a certificate for clients, and the authorities to trust | clients |
-//! | `<layout>-keyspace` | the same for the clients of one keyspace, and its endpoint | these clients |
+//! | `<layout>-keyspace` | a certificate for the clients of one keyspace, the root to trust, and its endpoint | these clients |
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,6 +26,8 @@ use crate::tenant_mark::TenantMark;
 
 /// The entries of an authority that is to take the place of the present one.
 const NEXT: [&str; 2] = ["next.crt", "next.key"];
+/// The entry with [`MemberFiles::shown_root`]. No pod mounts it.
+const SHOWN_ROOT: &str = "shown-root.crt";
 /// The type of Secrets with `tls.crt` and `tls.key`.
 pub(super) const TLS: &str = "kubernetes.io/tls";
 /// The type of other Secrets.
@@ -51,6 +54,8 @@ pub(super) struct MemberFiles {
     pub(super) hosts: String,
     /// The CAs whose certificates may read the admin port.
     pub(super) readers: Bundle,
+    /// The trust root whose signature all members were seen to show; empty before that, and outside mode `Auto`.
+    pub(super) shown_root: Bundle,
 }
 
 /// What clients have.
@@ -110,7 +115,7 @@ pub(super) fn is_retained(cluster: &ValidatedCluster, name: &str) -> bool {
     cluster.volumes.when_deleted == Retention::Retain && name == names::authority_secret(&cluster.name)
 }
 
-fn entries(names: [&str; 2], pair: &Pair) -> [(String, Vec<u8>); 2] {
+pub(super) fn entries(names: [&str; 2], pair: &Pair) -> [(String, Vec<u8>); 2] {
     let [certificate, key] = names.map(str::to_owned);
     [(certificate, pair.certificate.clone()), (key, pair.key.clone())]
 }
@@ -165,6 +170,7 @@ impl MemberFiles {
             since: since.map_or(Duration::MAX, Duration::from_secs),
             hosts: annotation(names::ANNOTATION_HOSTS).unwrap_or_default(),
             readers: bundle(&entry(secret, names::ENTRY_READER_CA).unwrap_or_default()),
+            shown_root: bundle(&entry(secret, SHOWN_ROOT).unwrap_or_default()),
         }
     }
 
@@ -180,8 +186,9 @@ impl MemberFiles {
         let trusted = (names::ENTRY_AUTHORITIES.to_owned(), to_pem(&self.trusted));
         // Also if it is empty: a pod does not start without an entry that it mounts.
         let readers = (names::ENTRY_READER_CA.to_owned(), to_pem(&self.readers));
+        let root = (SHOWN_ROOT.to_owned(), to_pem(&self.shown_root));
         let name = names::members_secret(&cluster.name);
-        let mut secret = secret(cluster, name, OPAQUE, pairs.chain([trusted, readers]));
+        let mut secret = secret(cluster, name, OPAQUE, pairs.chain([trusted, readers, root]));
         secret.annotations_mut().extend([
             (
                 names::ANNOTATION_AUTHORITIES_SINCE.to_owned(),
@@ -262,10 +269,12 @@ mod tests {
             since: Duration::from_secs(7),
             hosts: "orders.example.com".to_owned(),
             readers: bundle(&authority.certificate),
+            shown_root: bundle(&authority.certificate),
         };
         let secret = files.secret(&cluster);
         let read = MemberFiles::read(&secret, "orders");
         assert!(read.pairs == files.pairs && read.trusted == files.trusted && read.readers == files.readers);
+        assert_eq!(read.shown_root, files.shown_root);
         assert_eq!((read.since, read.hosts), (files.since, files.hosts));
         let entries: Vec<String> = secret.data.unwrap().into_keys().collect();
         assert_eq!(
@@ -278,7 +287,8 @@ mod tests {
                 "orders-0.key",
                 "orders-12.crt",
                 "orders-12.key",
-                "reader-ca.crt"
+                "reader-ca.crt",
+                "shown-root.crt"
             ]
         );
 

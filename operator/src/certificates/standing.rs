@@ -12,7 +12,7 @@ use althing_plan::{ConditionKind, ConditionState, ConditionStatus};
 use k8s_openapi::jiff::Timestamp;
 
 use super::inspect::{Pair, lasts};
-use super::{Files, Source, contact, now};
+use super::{ClusterTrust, Files, Source, contact, now};
 use crate::runtime::health::RARELY;
 
 /// What is awaited mostly happens within this time: kubelets carry files within two minutes, and cert-manager signs within
@@ -28,8 +28,8 @@ pub(crate) struct Standing {
     pub(crate) admin: Option<AdminConnector>,
     /// Changes with the files of members.
     pub(crate) version: String,
-    /// The CAs that clients are to trust, in PEM.
-    pub(crate) trusted: String,
+    /// Empty before the cluster has certificates.
+    pub(crate) trust: ClusterTrust,
     /// Why nothing new can be had.
     pub(crate) held: Option<Held>,
     /// Since when something is awaited that no watch reports; `None` if nothing is.
@@ -40,7 +40,7 @@ pub(crate) struct Standing {
     ends: Option<Validity>,
     /// What to do if certificates are not renewed, as a clause.
     remedy: String,
-    /// Why a rotation does not go on yet, as a clause.
+    /// Why a rotation has not ended yet, as a clause.
     pause: Option<String>,
     /// Whether clients still use what the operator signed for them before another source was declared.
     are_clients_moving: bool,
@@ -65,11 +65,25 @@ impl Files<'_> {
         let clients = clients.filter(|_| self.policy.source == CertificateSource::Operator);
         let pairs = self.members.pairs.values().chain(clients);
         let valid = pairs.filter_map(|pair: &Pair| lasts(&pair.chain(), &self.members.trusted));
-        let is_waiting = held.is_some() || pause.as_ref().is_some_and(ends_soon);
+        let is_waiting = held.is_some() || pause.as_ref().is_some_and(ends_soon) || self.awaited_root().is_some();
+        let former_root = self.former_root_ends(now).map(|ends| {
+            format!(
+                "the trust root is new, and the clients of tenants must restart before {}",
+                day(ends)
+            )
+        });
+        let pause = pause.map(|pause| why(&self.cluster.name, &pause) + &self.advice(&pause));
         Standing {
             admin,
             version: self.version.clone(),
-            trusted: String::from_utf8_lossy(&super::inspect::to_pem(&self.members.trusted)).into_owned(),
+            trust: ClusterTrust {
+                cas: self.members.trusted.clone(),
+                root: self
+                    .awaited_root()
+                    .map_or(&self.members.shown_root, |root| &root.anchor)
+                    .clone(),
+                is_root_shown: self.awaited_root().is_none() && !self.members.shown_root.is_empty(),
+            },
             waits_since: is_waiting.then_some(waits_since),
             read_at: now,
             held,
@@ -82,7 +96,7 @@ impl Files<'_> {
                 }
                 CertificateSource::Secret(name) => format!("put a new one into Secret {name}"),
             },
-            pause: pause.map(|pause| why(&self.cluster.name, &pause) + &self.advice(&pause)),
+            pause: pause.or(former_root),
             are_clients_moving: self.are_clients_moving(),
         }
     }
@@ -168,7 +182,7 @@ impl Standing {
         let unknown = Self {
             admin: None,
             version: String::new(),
-            trusted: String::new(),
+            trust: ClusterTrust::default(),
             held: None,
             waits_since: None,
             read_at: now,
@@ -269,7 +283,7 @@ mod tests {
         let standing = Standing {
             admin: None,
             version: String::new(),
-            trusted: String::new(),
+            trust: ClusterTrust::default(),
             held: None,
             waits_since: None,
             read_at: DAY * 20_000,

@@ -50,19 +50,23 @@ impl LayoutTurn<'_> {
         };
         let pending = || Error::Stale("the cluster has no valid spec or no certificates yet".to_owned());
         let cluster = self.snapshot.valid.as_ref().ok_or_else(pending)?;
-        let trusted = match &cluster.tls {
+        let trust = match &cluster.tls {
             Some(_) => {
                 let standings = self.context.standings();
                 let standing = standings.get(&format!("{}/{}", namespace_of(&self.raw), cluster.name));
-                let trusted = standing.map(|standing| standing.trusted.clone());
-                Some(trusted.filter(|trusted| !trusted.is_empty()).ok_or_else(pending)?)
+                let trust = standing.map(|standing| standing.trust.clone());
+                Some(
+                    trust
+                        .filter(|trust| !trust.ca_digests().is_empty())
+                        .ok_or_else(pending)?,
+                )
             }
             None => None,
         };
-        let scheme = if trusted.is_some() { "https" } else { "http" };
+        let scheme = if trust.is_some() { "https" } else { "http" };
         let url = format!("{scheme}://{}", endpoint(&self.raw, keyspace).unwrap_or_default());
         let inputs = digest(&format!(
-            "{:?} {url} {trusted:?} {:?} {:?}",
+            "{:?} {url} {trust:?} {:?} {:?}",
             (
                 &self.raw.metadata.uid,
                 &cluster.uid,
@@ -77,7 +81,7 @@ impl LayoutTurn<'_> {
             return Ok(Some(known.clone()));
         }
         record.credentials = None;
-        let kept = certificates::keep_credentials(self.context, cluster, &grantee, url, trusted).await?;
+        let kept = certificates::keep_credentials(self.context, cluster, &grantee, url, trust.as_ref()).await?;
         record.credentials = kept.clone().map(|kept| Checked::new(inputs, kept));
         Ok(kept)
     }

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use althing_admin::migration::{DepartureAction, MigrationState};
-use althing_crds::{RaftCluster, ShardLayout, TlsMode, names};
+use althing_crds::{RaftCluster, ShardLayout, TlsMode};
 use althing_plan::Reason;
 use althing_plan::backup::tenant::move_obstacle;
 use althing_plan::layout::Obstacle;
 use althing_plan::migration::state;
 use kube::ResourceExt;
 
-use crate::certificates::authority_digests;
+use super::trust::{self, MoveEnd};
+use crate::certificates::TenantTrust;
 use crate::cluster::apply::namespace_of;
 use crate::context::Context;
 use crate::error::Error;
@@ -92,16 +93,17 @@ impl MigrationCluster {
         })
     }
 
-    /// Digests of its members' CAs; `None` without TLS.
-    fn authorities(&self, context: &Context) -> Option<Vec<String>> {
-        let raw = self.raw().filter(|raw| raw.spec.tls.mode != TlsMode::Disabled)?;
-        let standings = context.standings();
-        let standing = standings.get(&format!("{}/{}", namespace_of(raw), self.name));
-        Some(
-            standing
-                .map(|standing| authority_digests(&standing.trusted))
-                .unwrap_or_default(),
-        )
+    fn end(&self, context: &Context) -> MoveEnd<'_> {
+        let with_tls = self.raw().filter(|raw| raw.spec.tls.mode != TlsMode::Disabled);
+        let trust = with_tls.map(|raw| {
+            let standings = context.standings();
+            let standing = standings.get(&format!("{}/{}", namespace_of(raw), self.name));
+            standing.map(|standing| standing.trust.clone()).unwrap_or_default()
+        });
+        MoveEnd {
+            name: &self.name,
+            trust,
+        }
     }
 
     /// Whether only the specs can show that a tenant would lose settings here. Otherwise the mover asks the members.
@@ -113,12 +115,14 @@ impl MigrationCluster {
     }
 
     /// Why the tenant of a layout cannot move here.
-    pub(super) fn refusal(&self, context: &Context, layout: &ShardLayout, source: &Self) -> Option<Obstacle> {
+    pub(crate) fn refusal(
+        &self,
+        context: &Context,
+        layout: &ShardLayout,
+        tenant: &TenantTrust,
+        source: &Self,
+    ) -> Option<Obstacle> {
         let (from, to, name, keyspace) = (&source.name, &self.name, layout.name_any(), &layout.spec.keyspace);
-        let is_trusted = match (source.authorities(context), self.authorities(context)) {
-            (Some(trusted), Some(own)) => !own.is_empty() && own.iter().all(|authority| trusted.contains(authority)),
-            (trusted, own) => trusted == own,
-        };
         let port = layout.spec.port.and_then(|port| u16::try_from(port).ok());
         let others = context.layouts.of(&namespace_of(layout), to).unwrap_or_default();
         let rival = others.values().map(|other| &other.claim).find(|claim| {
@@ -146,14 +150,8 @@ impl MigrationCluster {
                     "the clients of ShardLayout {name} use the address of {from}; add `service: {{}}` to it, and point them at that Service first"
                 ),
             )
-        } else if !is_trusted {
-            (
-                Reason::NoCommonCA,
-                format!(
-                    "the clients of {from} would not accept the members of {to}: both need the same CA, or no TLS. A new RaftCluster gets it by the annotation {}: {from}",
-                    names::ANNOTATION_CA_FROM
-                ),
-            )
+        } else if let Some(distrust) = trust::refusal(layout, tenant, &source.end(context), &self.end(context)) {
+            return Some(distrust);
         } else if self.may_give_less(source) {
             (
                 Reason::NotSupported,

@@ -4,6 +4,7 @@
 mod cluster;
 mod job;
 mod queue;
+mod trust;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,6 +20,7 @@ use althing_plan::layout::Obstacle;
 use althing_plan::migration::{MigrationObserved, MigrationPlan, MigrationStep, TWIN_GRACE_SECONDS, state};
 use althing_plan::status::conditions;
 use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, PostParams};
@@ -30,6 +32,7 @@ pub(crate) use self::cluster::{MigrationCluster, depart};
 pub(crate) use self::queue::{MigrationQueue, open_migrations};
 use crate::apply_status::Unseen;
 use crate::backup::job_state;
+use crate::certificates::TenantTrust;
 use crate::cluster::apply::namespace_of;
 use crate::context::Context;
 use crate::error::{Error, is_not_found};
@@ -93,6 +96,8 @@ struct MigrationTurn<'a> {
     raw: KeyspaceMigration,
     status: KeyspaceMigrationStatus,
     layout: Option<ShardLayout>,
+    /// Empty unless it is a move that is not complete.
+    tenant_trust: TenantTrust,
     jobs: Api<Job>,
     job: Option<Job>,
     observed: MigrationObserved,
@@ -138,11 +143,22 @@ impl<'a> MigrationTurn<'a> {
             observed.last_failure = failure.map(|condition| condition.message.clone());
         }
         observed.later_writes = status.later_writes;
+        let mut tenant_trust = TenantTrust::default();
+        if observed.is_move && status.phase != Some(MigrationPhase::Complete) {
+            let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &namespace);
+            let name = names::keyspace_secret(&raw.spec.layout);
+            let secret = secrets
+                .get_opt(&name)
+                .await
+                .map_err(Error::kube(format!("read Secret {name}")))?;
+            tenant_trust = secret.as_ref().map(TenantTrust::read).unwrap_or_default();
+        }
         Ok(Self {
             context,
             raw,
             status,
             layout,
+            tenant_trust,
             jobs,
             job,
             observed,
@@ -293,7 +309,7 @@ impl<'a> MigrationTurn<'a> {
             (Err(obstacle), _) => Some(obstacle),
             (Ok(layout), Some(source)) => source
                 .obstacle()
-                .or_else(|| target.refusal(self.context, layout, source)),
+                .or_else(|| target.refusal(self.context, layout, &self.tenant_trust, source)),
             (Ok(_), None) => target
                 .state
                 .as_ref()?

@@ -372,6 +372,11 @@ fn secrets(
             event.inspect_err(|error| tracing::warn!(%error, "the watch of Secrets has failed; it begins again"));
         std::future::ready(event.ok().and_then(|event| {
             context.secret_watch.apply(scope.as_deref(), &event);
+            if let watcher::Event::Apply(secret) | watcher::Event::Delete(secret) = &event
+                && secret.name_any() == names::TRUST_ROOT
+            {
+                context.read_certificates_again(Some(&secret.namespace().unwrap_or_default()));
+            }
             let (namespace, cluster) = context.secrets.apply(scope.as_deref(), &event).pop()?;
             matches!(event, watcher::Event::Delete(_)).then(|| {
                 context.memory().forget(&format!("{namespace}/{cluster}"));

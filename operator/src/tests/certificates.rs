@@ -8,9 +8,11 @@ use serde_json::{Value, json};
 use super::harness::Harness;
 use super::members::Members;
 use super::tls::{Files, caller, entries, issued};
+use super::trust_root::ROOT;
 
 /// Each turn may change the files of one member only.
 pub(super) const TURNS: usize = 80;
+const OWN_SECRETS: [&str; 3] = ["orders-ca", "orders-client", "orders-members"];
 
 pub(super) async fn cluster(net: u8, tls: Value) -> Harness {
     Harness::new(
@@ -79,7 +81,7 @@ async fn a_new_cluster_gets_certificates_and_an_authority_follows_another_while_
     harness.settle().await;
     assert_eq!(
         harness.names("secrets"),
-        ["orders-ca", "orders-client", "orders-members"]
+        ["orders-ca", "orders-client", "orders-members", ROOT]
     );
     assert_eq!(harness.condition("CertificatesValid"), ("True".into(), "Valid".into()));
     for policy in ["Delete", "Retain"] {
@@ -89,7 +91,7 @@ async fn a_new_cluster_gets_certificates_and_an_authority_follows_another_while_
         harness.settle().await;
         for secret in harness.names("secrets") {
             let owner = &harness.object("secrets", &secret)["metadata"]["ownerReferences"][0]["name"];
-            let stays = policy == "Retain" && secret == "orders-ca";
+            let stays = secret == ROOT || (policy == "Retain" && secret == "orders-ca");
             assert_eq!(owner, &json!((!stays).then_some("orders")), "{secret} with {policy}");
         }
     }
@@ -127,7 +129,7 @@ async fn among_members_of_0_1_the_clients_of_a_keyspace_have_its_address_and_a_c
     assert_eq!(harness.layout_condition("blue", "Ready").1, "CertificatePending");
     harness.settle().await;
     harness.settle_layout("blue").await;
-    let expected = ["blue-keyspace", "orders-ca", "orders-client", "orders-members"];
+    let expected = ["blue-keyspace", "orders-ca", "orders-client", "orders-members", ROOT];
     assert_eq!(harness.names("secrets"), expected);
     let secret = harness.object("secrets", "blue-keyspace");
     let owners = secret["metadata"]["ownerReferences"].as_array().expect("owners");
@@ -294,11 +296,11 @@ async fn when_the_operator_signs_again_clients_have_their_files_before_members_s
 }
 
 #[tokio::test]
-async fn when_all_secrets_are_deleted_members_get_new_ones_at_once() {
+async fn when_all_secrets_of_the_cluster_are_deleted_members_get_new_ones_at_once() {
     let mut harness = cluster(86, json!({})).await;
     harness.settle().await;
-    for secret in harness.names("secrets") {
-        harness.remove("secrets", &secret);
+    for secret in OWN_SECRETS {
+        harness.remove("secrets", secret);
     }
     harness.reconcile(false).await.ok();
     let members = entries(&harness.object("secrets", "orders-members"));
@@ -316,12 +318,11 @@ async fn when_all_secrets_are_deleted_members_get_new_ones_at_once() {
 async fn secrets_of_an_earlier_declaration_get_a_new_owner_and_keep_what_they_have() {
     let mut harness = cluster(87, json!({})).await;
     harness.settle().await;
-    let secrets = harness.names("secrets");
-    let before: Vec<Files> = secrets
+    let before: Vec<Files> = OWN_SECRETS
         .iter()
         .map(|name| entries(&harness.object("secrets", name)))
         .collect();
-    for secret in &secrets {
+    for secret in OWN_SECRETS {
         harness.edit("secrets", secret, |secret| {
             secret["metadata"]["ownerReferences"] = json!([
                 {"apiVersion": "althing.dev/v1alpha1", "kind": "RaftCluster", "name": "orders", "uid": "u-earlier"}
@@ -334,7 +335,7 @@ async fn secrets_of_an_earlier_declaration_get_a_new_owner_and_keep_what_they_ha
         annotations.remove("althing.dev/authorities-since");
     });
     harness.reconcile(false).await.expect("a reconciliation");
-    for (name, before) in secrets.iter().zip(before) {
+    for (name, before) in OWN_SECRETS.into_iter().zip(before) {
         let secret = harness.object("secrets", name);
         let owner = json!((name != "orders-ca").then_some("u-0"));
         assert_eq!(secret["metadata"]["ownerReferences"][0]["uid"], owner, "{name}");
@@ -421,6 +422,6 @@ async fn members_without_tls_go_on_without_it_until_all_are_stopped() {
     assert_eq!(harness.names("pods"), Vec::<String>::new());
     harness.edit("raftclusters", "orders", |raw| raw["spec"]["members"] = json!(3));
     harness.settle().await;
-    assert_eq!(harness.names("secrets").len(), 3);
+    assert_eq!(harness.names("secrets").len(), 4);
     meet(&harness, 84, None).await;
 }

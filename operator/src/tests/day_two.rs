@@ -180,14 +180,16 @@ async fn a_rotation_gives_tenants_new_certificates_and_ends_with_the_revocation_
     let text = |pem: &Vec<u8>| String::from_utf8(pem.clone()).unwrap();
     let before = files(&harness);
     let old_issuer = text(&before["issuers.crt"]);
+    let cluster_cas = |harness: &Harness| text(&entries(&harness.object("secrets", "orders-members"))["ca.crt"]);
+    let old_ca = cluster_cas(&harness);
     edit_spec(&harness, "tls", json!({"authorityRenewedAt": "now"}));
     let mut has_both = false;
     for _ in 0..TURNS {
         wait_for_clients(&harness);
         harness.reconcile_all().await;
         let now = files(&harness);
-        let (ca, issuers) = (text(&now["ca.crt"]), text(&now["issuers.crt"]));
-        assert_eq!(issuers.contains(&old_issuer), ca.contains(&text(&before["ca.crt"])));
+        let issuers = text(&now["issuers.crt"]);
+        assert_eq!(issuers.contains(&old_issuer), cluster_cas(&harness).contains(&old_ca));
         has_both |= now["tls.crt"] != before["tls.crt"] && issuers.contains(&old_issuer);
         if !issuers.contains(&old_issuer) {
             return assert!(has_both, "clients have had no time to follow");

@@ -238,7 +238,7 @@ async fn the_secret_of_a_thousand_members_has_ten_of_their_certificates() {
     harness.unschedulable = true;
     harness.reconcile(false).await.expect("a reconciliation");
     let data = harness.object("secrets", "orders-members")["data"].clone();
-    assert_eq!(data.as_object().expect("entries").len(), 2 * (10 + 1) + 2);
+    assert_eq!(data.as_object().expect("entries").len(), 2 * (10 + 1) + 3);
     assert!(data.to_string().len() < 64 << 10);
 }
 

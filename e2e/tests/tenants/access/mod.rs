@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use self::caller::{Address, Caller, KeyPair};
 use self::matrix::Matrix;
 use self::table::Keyspace::{Blue, Default, Green, NextBlue, Shared};
-use self::table::{AUTHORITY_SUFFIXES, Credential, Keyspace};
+use self::table::{AUTHORITY_SUFFIXES, Credential, Keyspace, TRUST_ROOT};
 use crate::bed::api::{BACKUP, CLUSTER, LAYOUT, MIGRATION, RESTORE, condition, is_ready, manifest, name, secret_entry};
 use crate::bed::{BACKUP_CLAIM, PAIR, Site};
 use crate::migrations::{await_object, cluster, in_site, remove};
@@ -26,8 +26,8 @@ struct AccessStory<'a> {
     site: &'a Site,
     /// A credential stays here after its Secret has changed or gone, as a copy would.
     callers: BTreeMap<Credential, Caller>,
-    /// The member's and the operator's, for each of [`PAIR`].
-    administrators: Vec<[Caller; 2]>,
+    /// For each of [`PAIR`]: a member's, the operator's and its clients'.
+    of_cluster: Vec<[Caller; 3]>,
     /// The Secrets whose keys are tried.
     tried: BTreeSet<String>,
     /// For each of [`PAIR`].
@@ -35,9 +35,9 @@ struct AccessStory<'a> {
 }
 
 impl AccessStory<'_> {
+    /// All callers accept the members of both clusters, so each refusal is a member's.
     fn authority(&self) -> String {
-        let secret = await_object(self.site, "Secret", &format!("{}-client", PAIR[0]), |_| true);
-        secret_entry(&secret, "ca.crt").unwrap()
+        secret_entry(&await_object(self.site, "Secret", TRUST_ROOT, |_| true), "tls.crt").unwrap()
     }
 
     fn copy(&mut self, credential: Credential, secret: &str, entry: &str) {
@@ -89,10 +89,8 @@ impl AccessStory<'_> {
             server_name: host,
         };
         let own = self.callers.get(&Credential::OwnOf(keyspace));
-        let (caller, owner) = (
-            own.unwrap_or(&self.callers[&Credential::ClusterClient]),
-            format!("{keyspace:?}"),
-        );
+        let [.., clients] = &self.of_cluster[side];
+        let (caller, owner) = (own.unwrap_or(clients), format!("{keyspace:?}"));
         eventually(&format!("{owner} takes a write"), || {
             let is_written = self.site.api.runtime.block_on(caller.write_owner(&to, &owner));
             is_written.then_some(()).ok_or_else(String::new)
@@ -119,11 +117,15 @@ impl AccessStory<'_> {
             serving: &self.serving[*side],
             callers: (self.callers.iter().map(|(credential, caller)| (*credential, caller)))
                 .chain(
-                    [Credential::Member, Credential::Operator]
+                    [Credential::Member, Credential::Operator, Credential::ClusterClient]
                         .into_iter()
-                        .zip(&self.administrators[*side]),
+                        .zip(&self.of_cluster[*side]),
                 )
-                .chain([(Credential::OfOtherCluster, &self.administrators[1 - *side][1])])
+                .chain(
+                    self.of_cluster[1 - *side]
+                        .iter()
+                        .map(|caller| (Credential::OfOtherCluster, caller)),
+                )
                 .collect(),
         };
         let differences = Vec::from_iter(sides.iter().flat_map(|side| matrix(side).differences()));
@@ -150,9 +152,7 @@ impl AccessStory<'_> {
 
     fn begin(&mut self, plan: &Plan) {
         let site = self.site;
-        let mut second = cluster(site, plan, PAIR[1]);
-        second["metadata"]["annotations"]["althing.dev/ca-from"] = PAIR[0].into();
-        site.api.create(&second);
+        site.api.create(&cluster(site, plan, PAIR[1]));
         for recipient in RECIPIENTS {
             let mut secret = manifest("Secret", recipient, Value::Null);
             let consent = format!("{}/{}", site.api.namespace, Blue.name());
@@ -162,14 +162,14 @@ impl AccessStory<'_> {
         self.callers.insert(Credential::PlainText, Caller::plain());
         self.callers
             .insert(Credential::NoCertificate, Caller::with_tls(&self.authority(), None));
-        self.copy(Credential::ClusterClient, &format!("{}-client", PAIR[0]), "tls");
         self.copy(Credential::AdminReader, READERS_SECRET, "tls");
         for (side, name) in PAIR.into_iter().enumerate() {
             await_object(site, CLUSTER, name, is_ready);
+            let member = format!("{name}-0");
+            let entries = [("members", member.as_str()), ("members", "operator"), ("client", "tls")];
+            let callers = entries.map(|(secret, entry)| self.caller(&format!("{name}-{secret}"), entry));
+            self.of_cluster.push(callers);
             self.write_owner(Default, side);
-            let entries = [format!("{name}-0"), "operator".to_owned()];
-            let callers = entries.map(|entry| self.caller(&format!("{name}-members"), &entry));
-            self.administrators.push(callers);
         }
         self.declare(
             Blue,
@@ -246,7 +246,7 @@ fn story(site: &Site, plan: &Plan) {
     let mut story = AccessStory {
         site,
         callers: BTreeMap::new(),
-        administrators: Vec::new(),
+        of_cluster: Vec::new(),
         tried: RECIPIENTS.map(str::to_owned).into(),
         serving: [Vec::new(), Vec::new()],
     };

@@ -8,12 +8,11 @@ use Keyspace::*;
 pub(super) enum Credential {
     PlainText,
     NoCertificate,
-    /// `NAME-client`, which the quickstart gives to applications.
+    /// `NAME-client`, which the quickstart gives to applications. It and the next two are of the cluster that is called.
     ClusterClient,
-    /// Of the cluster that is called.
     Member,
     Operator,
-    /// Either of those, of a cluster that shares its CA by `ca-from`.
+    /// Any of those three, of another cluster below the same trust root.
     OfOtherCluster,
     /// For scrapes, the plugin and the admin page.
     AdminReader,
@@ -65,10 +64,10 @@ impl Credential {
     pub(super) fn opens(self, keyspace: Keyspace) -> bool {
         match self {
             Member | Operator => true,
-            ClusterClient | OfOtherCluster => [Default, Shared].contains(&keyspace),
+            ClusterClient => [Default, Shared].contains(&keyspace),
             OwnOf(own) => own == keyspace,
             Recipient => keyspace == Blue,
-            PlainText | NoCertificate | AdminReader | FormerRecipient => false,
+            PlainText | NoCertificate | OfOtherCluster | AdminReader | FormerRecipient => false,
         }
     }
 
@@ -170,5 +169,6 @@ pub(super) const ROUTES: [(RouteKind, &[&str]); 3] = [
     ),
 ];
 
+pub(super) const TRUST_ROOT: &str = "trust-root.althing.dev";
 /// Ends of the names of Secrets with keys that only sign. Whoever has one can make any credential of its kind.
-pub(super) const AUTHORITY_SUFFIXES: [&str; 1] = ["-ca"];
+pub(super) const AUTHORITY_SUFFIXES: [&str; 2] = ["-ca", TRUST_ROOT];

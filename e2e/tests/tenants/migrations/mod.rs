@@ -110,14 +110,12 @@ struct MovingTenant<'a> {
 
 impl<'a> MovingTenant<'a> {
     fn create(site: &'a Site, plan: &'a Plan) -> Self {
-        let mut second = cluster(site, plan, PAIR[1]);
-        second["metadata"]["annotations"] = json!({"althing.dev/ca-from": PAIR[0]});
         let mut spec = json!({"clusterRef": {"name": PAIR[0]}, "keyspace": NAME, "service": {}, "port": PORT});
         if plan.seed % 3 == 2 {
             (spec["shards"], spec["partitioning"]) = (json!(2), json!({"range": {"splitKeys": [SPLIT_KEY]}}));
         }
         let mut tenant = Tenant::new(plan.name.clone(), manifest(LAYOUT, NAME, spec));
-        site.api.create(&second);
+        site.api.create(&cluster(site, plan, PAIR[1]));
         site.api.create(&tenant.layout);
         tenant.uid = await_object(site, LAYOUT, NAME, is_ready)["status"]["tenantUID"].clone();
         tenant.access = Some(eventually("the tenant is published", || Access::published(site, NAME)));
