@@ -40,7 +40,7 @@ impl Authority {
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate().map_err(failed())?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed())?;
         let issuer = CertifiedIssuer::self_signed(params, key).map_err(failed())?;
         write(&folder.join("ca.crt"), &issuer.pem())?;
         write(&folder.join("ca.key"), &issuer.key().serialize_pem())?;
@@ -74,7 +74,7 @@ impl Authority {
         }
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
-        let key = KeyPair::generate().map_err(failed())?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed())?;
         let certificate = params.signed_by(&key, &self.issuer).map_err(failed())?;
         let file = &identity.file;
         write(&self.folder.join(format!("{file}.crt")), &certificate.pem())?;

@@ -8,7 +8,7 @@ use althing_plan::certificates::Holder;
 use althing_tls::TENANT_UNIT_PREFIX;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, SerialNumber, date_time_ymd,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SerialNumber, date_time_ymd,
 };
 use ring::rand::{SecureRandom, SystemRandom};
 
@@ -34,9 +34,14 @@ const CLIENT: &str = "root";
 /// The operator's entry in the members' Secret, and its name in certificates.
 pub(crate) const OPERATOR: &str = "operator";
 
+/// The library's default is P-384.
+pub(super) fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
+}
+
 /// Makes an authority for a cluster.
 pub(super) fn authority(cluster: &ValidatedCluster, now: Duration) -> Result<Pair, rcgen::Error> {
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let mut params = authority_params(cluster);
     set_validity(
         &mut params,
@@ -72,7 +77,7 @@ fn key_of(pair: &Pair) -> Option<KeyPair> {
 
 /// Makes a trust root. It does not expire: a new one means a restart of every tenant's clients.
 pub(super) fn root() -> Result<Pair, rcgen::Error> {
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     Ok(pair(&root_params().self_signed(&key)?, &key))
 }
 
@@ -162,7 +167,7 @@ pub(super) fn revocable_certificate(
     holder: &str,
     now: Duration,
 ) -> Result<(Pair, Pair), rcgen::Error> {
-    let (issuer_key, key) = (KeyPair::generate()?, KeyPair::generate()?);
+    let (issuer_key, key) = (new_key()?, new_key()?);
     let mut issuer = authority_params(cluster);
     issuer.distinguished_name = name(cluster, &issuer_name(keyspace));
     issuer.distinguished_name.push(DnType::OrganizationalUnitName, holder);
@@ -199,7 +204,7 @@ fn sign(
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = usages;
     set_validity(&mut params, now.saturating_sub(CLOCK_ERROR), valid.ends.min(now + LIFE));
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let pair = pair(&params.signed_by(&key, &issuer)?, &key);
     // A person may have put another authority there, which has another name.
     let is_signed = signed(&pair.chain(), &bundle(&authority.certificate)).is_some();
@@ -345,6 +350,19 @@ mod tests {
             let flaw = flaw(&client.chain(), &authorities, NOW);
             assert!(flaw.is_some_and(|flaw| flaw.contains("for clients and for servers")));
             assert!(!has_hosts(&client.chain()[0], &["orders.shop.svc".to_owned()]));
+        }
+    }
+
+    #[test]
+    fn all_keys_are_of_p_256() {
+        let cluster = build::fixtures::cluster();
+        let ca = authority(&cluster, NOW).unwrap();
+        let member = certificate(&cluster, Holder::Member(Ordinal(0)), &ca, NOW)
+            .unwrap()
+            .unwrap();
+        let (tenant, issuer) = revocable_certificate(&cluster, "blue", "", NOW).unwrap();
+        for pair in [root().unwrap(), ca, member, tenant, issuer] {
+            assert_eq!(key_of(&pair).unwrap().algorithm(), &PKCS_ECDSA_P256_SHA256);
         }
     }
 

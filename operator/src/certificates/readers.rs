@@ -11,11 +11,11 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ObjectMeta, Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
-    KeyUsagePurpose,
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose,
 };
 
 use super::inspect::Bundle;
+use super::issue::new_key;
 use super::secrets;
 use crate::context::{Context, FIELD_MANAGER};
 use crate::error::Error;
@@ -96,13 +96,13 @@ fn issue(name: &str) -> Result<[(&'static str, String); 3], rcgen::Error> {
     params.distinguished_name.push(DnType::CommonName, format!("{name} CA"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    let ca = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
+    let ca = CertifiedIssuer::self_signed(params, new_key()?)?;
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, "reader");
     params.use_authority_key_identifier_extension = true;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     Ok([
         (names::ENTRY_AUTHORITIES, ca.pem()),
         (names::ENTRY_CERTIFICATE, params.signed_by(&key, &ca)?.pem()),
