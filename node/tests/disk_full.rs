@@ -406,6 +406,44 @@ async fn two_tenants_that_fill_their_shares_in_turn_leave_room_for_a_third() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, to mount a small file system"]
+async fn a_flood_of_large_values_at_once_leaves_room_for_a_neighbour_also_after_restarts() {
+    use crate::keyspaces::{channel, put};
+    use crate::many_tenants::{create_as, replicated};
+    let volume = Small::mount(100);
+    let mut node = node_on(volume.0.path(), 8 * MIB);
+    node.run();
+    node.bootstrap().await;
+    create_as(std::slice::from_ref(&node), "blue", &replicated(1)).await;
+    let value = "x".repeat(1_000_000);
+    for _ in 0..4 {
+        let blue = channel(&node, 2379, "blue").await;
+        let client = async || {
+            while !node
+                .put("k", &value)
+                .await
+                .is_err_and(|status| status.message() == NO_SPACE)
+            {}
+        };
+        let neighbour = async {
+            loop {
+                put(&blue, "k", "v").await;
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        let flood = futures::future::join_all((0..60).map(|_| client()));
+        tokio::select! {
+            ended = tokio::time::timeout(crate::support::PATIENCE, flood) => drop(ended.expect("the flood is stopped")),
+            () = neighbour => unreachable!("the neighbour never ends"),
+        }
+        put(&blue, "k", "after").await;
+        node.kill();
+        node.run();
+        node.ready().await;
+    }
+}
+
 /// Three members, the first one on the small volume. It has no reserve, so its log itself reaches the end of the
 /// volume.
 async fn three_on(volume: &Small) -> (Node, [Node; 2]) {

@@ -121,6 +121,55 @@ async fn a_damaged_state_and_a_damaged_identity_are_told() {
     assert!(said.contains("40 keys"), "what can be read is shown: {said}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_that_a_start_repairs_is_told_from_a_lost_state() {
+    let mut node = Node::start("orders-0");
+    node.bootstrap().await;
+    let value = "large value".repeat(100_000);
+    node.put("k", &value).await.unwrap();
+    assert!(node.terminate().success());
+    let dir = node.data_dir();
+    let report = || serde_json::from_str::<serde_json::Value>(&inspect(&dir, &["-o", "json"])).unwrap();
+    let mut repairs = async |cause: &str| {
+        let (before, found) = (content(&dir), report());
+        assert_eq!(found["verdict"]["action"], "repair", "{found}");
+        let text = found["verdict"]["text"].as_str().unwrap();
+        assert!(text.contains(cause) && !text.contains("althing-inspect"), "{text}");
+        assert_eq!(found["groups"][1]["state"]["read"]["keys"], 1);
+        assert_eq!(content(&dir), before);
+        node.run();
+        node.ready().await;
+        assert_eq!(node.get("k").await.unwrap().as_ref(), Some(&value));
+        assert!(node.terminate().success());
+    };
+
+    let bytes = report()["state"]["bytes"].as_u64().unwrap();
+    std::fs::create_dir(dir.join("state/sled-1")).unwrap();
+    std::fs::write(dir.join("state/sled-1/db"), vec![1; 1 << 20]).unwrap();
+    assert_eq!(report()["state"]["bytes"], bytes + (1 << 20), "a killed copy counts");
+    std::fs::remove_dir_all(dir.join("state/sled-1")).unwrap();
+
+    let marker = dir.join("state/FORMAT");
+    std::fs::remove_file(&marker).unwrap();
+    repairs("it is missing").await;
+    let text = std::fs::read_to_string(&marker).unwrap();
+    std::fs::write(&marker, format!("{} sled-9\n", text.trim())).unwrap();
+    repairs("a directory that is missing").await;
+
+    let values = dir.join("state/sled/values");
+    let stored = std::fs::read(&values).unwrap();
+    damage(
+        &values,
+        stored.windows(11).position(|bytes| bytes == b"large value").unwrap() + 1_000,
+    );
+    let found = report();
+    assert_eq!(found["verdict"]["action"], "repair", "{found}");
+    assert!(
+        found["verdict"]["text"].as_str().unwrap().contains("1 of its values"),
+        "{found}"
+    );
+}
+
 /// Runs a node until it ends by itself, and returns its exit code.
 fn refused(node: &mut Node) -> Option<i32> {
     let output = node.command().output().unwrap();

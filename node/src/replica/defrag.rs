@@ -17,7 +17,7 @@ use crate::telemetry::process::MAINTENANCE;
 use althing_admin::history::{EventKind, HistoryEvent};
 use althing_api::keyspace::KeyspaceError;
 use althing_store::{CleaningScope, Defragmented, SledOptions, SledStore, SpaceUse, StateStore, StoreError};
-use due::{OrderSchedule, StoreFill, copy_bytes};
+use due::{OrderSchedule, StoreFill, copy_bytes, unwritten_copy_bytes};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -88,7 +88,7 @@ impl CopyCause {
 pub(crate) enum DefragError {
     /// The volume has no room for a copy.
     #[error(
-        "a copy of sled's rows, of about {in_use} bytes, does not fit on the volume, which had {free} bytes free for it; delete more, compact, and try again, \
+        "a copy of sled's rows, of about {in_use} bytes, does not fit on the volume, which has {free} bytes free for it; delete more, compact, and try again, \
          or enlarge the volume"
     )]
     NoRoom {
@@ -327,8 +327,10 @@ impl Defragmenter {
         let kept = if spares_writes { disk_space.free_again() } else { 0 };
         let fits = || in_use <= disk_space.room_for_copy(kept);
         let fits = fits() || !spares_writes && disk_space.clear() && fits();
-        let free = disk_space.room_for_copy(kept);
-        let no_room = || DefragError::NoRoom { in_use, free };
+        let no_room = || DefragError::NoRoom {
+            in_use,
+            free: disk_space.room_for_copy(kept),
+        };
         if !fits {
             return Err(no_room());
         }
@@ -352,7 +354,7 @@ impl Defragmenter {
         let space = tokio::task::block_in_place(|| engine.space_use()).ok()?;
         let on_disk = space.sled_file + space.value_file;
         self.metrics.store_bytes.set(i64::try_from(on_disk).unwrap_or(i64::MAX));
-        self.volume.keep_room_for_copy(copy_bytes(space));
+        self.volume.keep_room_for_copy(unwritten_copy_bytes(space));
         let is_short = self.volume.short_of_space();
         let fill = StoreFill { space, is_short };
         *self.fill.lock() = Some(fill);
@@ -362,6 +364,10 @@ impl Defragmenter {
 
     /// Does what is due, for as long as the node runs.
     pub(crate) async fn keep_in_proportion(self: Arc<Self>) {
+        // The tenants' shares leave room for a copy from the first moment.
+        if let Some(engine) = self.engine() {
+            self.fill(&engine);
+        }
         tokio::join!(
             self.release_when_due(),
             self.clean_segments_when_due(),

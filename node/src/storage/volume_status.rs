@@ -90,7 +90,7 @@ pub(crate) struct VolumeStatus {
     free: (AtomicU64, AtomicU64),
     /// Space, as last measured.
     space: RwLock<Volume>,
-    /// Bytes that a copy of sled's rows would take.
+    /// Bytes that a copy of sled's rows would still take.
     copy_bytes: AtomicU64,
     /// Whether writes were refused when this was last asked.
     refused: AtomicBool,

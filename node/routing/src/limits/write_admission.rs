@@ -30,6 +30,9 @@ const COPY_WINDOW_BYTES: u64 = 24 << 20;
 /// What one command may copy in any case, and the part of the member's free memory that it may take otherwise.
 const COMMAND_COPIES_MIN: u64 = 16 << 20;
 const COMMAND_COPIES_SHARE: u64 = 8;
+/// The large writes of a shard that are under way get one part in so many of the room. Each takes room in the log and in the store
+/// before its tenant's share sees it, and that share leaves the neighbours only a quarter.
+const ROOM_PARTS: u64 = 8;
 /// How long copies still count after their client has gone: they may be in the log.
 const ABANDONED_FOR: Duration = Duration::from_secs(2);
 /// Longest wait for the writes ahead: less than the five seconds of etcdctl.
@@ -230,7 +233,7 @@ impl<P: Platform> WriteAdmission<P> {
         let free = quota
             .filter(|_| !is_load(command))
             .map_or(u64::MAX, |quota| quota.saturating_sub(held()));
-        free.min(self.room(group, is_load(command)))
+        free.min(self.room(group, is_load(command)).div_ceil(ROOM_PARTS))
     }
 
     fn window(&self, group: GroupId) -> Arc<WriteWindow> {

@@ -32,6 +32,11 @@ pub(super) fn copy_bytes(space: SpaceUse) -> u64 {
     bytes + bytes / 4
 }
 
+/// The part of that which a copy under way has not taken yet.
+pub(super) fn unwritten_copy_bytes(space: SpaceUse) -> u64 {
+    copy_bytes(space).saturating_sub(space.sled_copy)
+}
+
 /// A member is calm once it has written less than so many bytes of values in each of its looks for `CALM_AFTER`.
 const CALM_BYTES_MAX: u64 = 2 * MIB;
 const CALM_AFTER: Duration = Duration::from_secs(10);
@@ -179,6 +184,18 @@ mod tests {
         ] {
             assert_eq!(fill.is_copy_due(SpaceUse::default()), expected, "{why}");
         }
+    }
+
+    #[test]
+    fn a_copy_under_way_is_not_counted_again_in_the_room_that_is_kept_for_it() {
+        let kept = [0, 100, 200].map(|written| {
+            let space = SpaceUse {
+                sled_copy: written * MIB,
+                ..fill(400, 98, 0).space
+            };
+            unwritten_copy_bytes(space) / MIB
+        });
+        assert_eq!(kept, [130, 30, 0]);
     }
 
     #[test]

@@ -7,25 +7,21 @@
 mod other_folder;
 mod read_only;
 mod render;
+mod state;
 
 pub use render::render;
 
-use crate::storage::file_sizes;
 use crate::storage::identity::{Identity, IdentityError};
 use althing_raft::entry::{Entry, HardState};
 use althing_raft::ids::{GroupId, LogPosition, MemberId};
 use althing_raft::io::Start;
-use althing_routing::replicas::recover::{FoundState, judge};
-use althing_store::{Mvcc, Opened, SledOptions, SledStore};
+use althing_routing::replicas::recover::judge;
 use althing_wal::inspect::Inspection;
 use serde::Serialize;
-use std::collections::{BTreeMap, BTreeSet};
+use state::{Applications, Closed};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-
-/// Page cache for the look into the state's copy.
-const CACHE_BYTES: u64 = 64 << 20;
 
 /// All that was found.
 #[derive(Debug, Serialize)]
@@ -169,7 +165,7 @@ pub struct MemberReport {
 pub struct StateReport {
     /// What the marker file says; without one a start makes the store anew.
     pub marker: Found<String>,
-    /// Bytes of the store's files.
+    /// Bytes of the store's files, with an unfinished copy and the quarantine.
     pub bytes: u64,
     /// Damaged stores that earlier starts moved away.
     pub quarantined: Vec<String>,
@@ -177,6 +173,8 @@ pub struct StateReport {
     pub problem: Option<String>,
     /// Whether `problem` is damage, and not only a reason not to look.
     pub damaged: bool,
+    /// Whether a start keeps the state in spite of that damage.
+    pub repairable: bool,
 }
 
 /// What a start would do.
@@ -197,6 +195,8 @@ pub struct Verdict {
 pub enum Action {
     /// Go on from the state and the log.
     Start,
+    /// The same, and mend what is damaged in the state.
+    Repair,
     /// The same, after the state was made anew from the log.
     Rebuild,
     /// Wait for a cluster.
@@ -254,7 +254,7 @@ pub fn inspect(data_dir: &Path, scratch: &Path) -> io::Result<Report> {
         Err(error) => (Found::Problem(error.to_string()), Inspection::default()),
     };
     let state_dir = data_dir.join("state");
-    let mut state = state_report(&state_dir);
+    let mut state = state::report(&state_dir);
     let mut applications = Applications::new();
     // The first groups have a state also when the log is gone.
     let mut known: Vec<_> = log.recovered.groups.keys().copied().collect();
@@ -265,9 +265,12 @@ pub fn inspect(data_dir: &Path, scratch: &Path) -> io::Result<Report> {
         state.problem = Some(
             "not looked into: the process that has it writes to it; ask its admin API (/v1/status) instead".to_owned(),
         );
-    } else if matches!(state.marker, Found::Read(_)) {
-        match copy_and_open(&state_dir, scratch, &known) {
-            Ok(found) => applications = found,
+    } else if state_dir.is_dir() {
+        match state::copy_and_open(&state_dir, scratch, &known) {
+            Ok(kept) => {
+                (state.damaged, state.repairable) = (kept.damage.is_some(), kept.damage.is_some());
+                (applications, state.problem) = (kept.applications, kept.damage);
+            }
             Err(Closed::Damaged(what)) => (state.problem, state.damaged) = (Some(what), true),
             Err(Closed::NotNow(what)) => state.problem = Some(what),
         }
@@ -349,132 +352,6 @@ fn wal_report(found: &Inspection) -> WalReport {
             .map(|tail| (tail.file.clone(), tail.offset)),
         problem: found.problem.clone(),
     }
-}
-
-fn state_report(dir: &Path) -> StateReport {
-    let marker = match fs::read_to_string(dir.join("FORMAT")) {
-        Ok(text) => Found::Read(text.trim().chars().take(80).collect()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Found::Missing,
-        Err(error) => Found::Problem(error.to_string()),
-    };
-    let mut quarantined: Vec<_> = fs::read_dir(dir)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|item| item.file_name().to_string_lossy().into_owned())
-        .filter(|name| name.starts_with("quarantine-"))
-        .collect();
-    quarantined.sort();
-    StateReport {
-        marker,
-        bytes: live_dir(dir).map_or(0, |dir| file_sizes::on_disk(&dir)),
-        quarantined,
-        problem: None,
-        damaged: false,
-    }
-}
-
-/// The directory that the marker points to.
-fn live_dir(dir: &Path) -> Option<PathBuf> {
-    SledStore::current_dir(dir).ok().flatten()
-}
-
-/// Why the state was not looked into.
-enum Closed {
-    Damaged(String),
-    NotNow(String),
-}
-
-type Applications = BTreeMap<GroupId, (FoundState, ApplicationReport)>;
-
-fn copy_and_open(dir: &Path, scratch: &Path, groups: &[GroupId]) -> Result<Applications, Closed> {
-    let not_now = |what: String| Closed::NotNow(format!("not looked into: {what}"));
-    let live = match SledStore::current_dir(dir) {
-        Ok(Some(live)) => live,
-        Ok(None) => return Err(not_now("its marker is gone".to_owned())),
-        Err(error) => return Err(not_now(error.to_string())),
-    };
-    let bytes = file_sizes::with_holes(&live);
-    let room = rustix::fs::statvfs(scratch).map_or(0, |stat| stat.f_bavail * stat.f_frsize);
-    if room < bytes {
-        return Err(not_now(format!(
-            "a copy takes {bytes} bytes and {} has {room}; give another place with --scratch",
-            scratch.display()
-        )));
-    }
-    let copy = scratch.join(format!("althing-inspect-{}", std::process::id()));
-    let copied = copy_tree(&live, &copy.join(live.file_name().unwrap_or_default()))
-        .and_then(|()| fs::copy(dir.join("FORMAT"), copy.join("FORMAT")).map(drop));
-    let found = match copied {
-        Ok(()) => open_copy(&copy, groups),
-        Err(error) => Err(not_now(format!("it cannot be copied to {}: {error}", copy.display()))),
-    };
-    // What is left there is a copy in a place for temporary files.
-    let _ = fs::remove_dir_all(&copy);
-    found
-}
-
-fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
-    fs::create_dir_all(to)?;
-    for item in fs::read_dir(from)? {
-        let item = item?;
-        let target = to.join(item.file_name());
-        if item.metadata()?.is_dir() {
-            copy_tree(&item.path(), &target)?;
-        } else {
-            fs::copy(item.path(), target)?;
-        }
-    }
-    Ok(())
-}
-
-fn open_copy(copy: &Path, groups: &[GroupId]) -> Result<Applications, Closed> {
-    let options = SledOptions {
-        cache_bytes: CACHE_BYTES,
-    };
-    let damaged = |error: althing_store::StoreError| Closed::Damaged(error.to_string());
-    let (engine, opened) = SledStore::open(copy, options).map_err(damaged)?;
-    if let Opened::Quarantined { reason, .. } = opened {
-        return Err(Closed::Damaged(reason));
-    }
-    engine.verify().map_err(damaged)?;
-    let mut found = BTreeMap::new();
-    // Also those that the log does not know: a start looks at them too.
-    let mut all: BTreeSet<GroupId> = groups.iter().copied().collect();
-    all.extend(althing_store::groups(&engine).map_err(damaged)?);
-    for group in all {
-        let mvcc = Mvcc::open(engine.clone(), group).map_err(damaged)?;
-        let state = FoundState::of(&mvcc);
-        let applied = &state.applied;
-        let size = mvcc.size().map_err(damaged)?;
-        let config = &applied.config;
-        let members = mvcc.members();
-        let mut members: Vec<_> = members
-            .iter()
-            .map(|(id, context)| {
-                let info = althing_routing::replicas::member_info::MemberInfo::decode(context);
-                MemberReport {
-                    id: id.to_string(),
-                    name: info.name,
-                    peer_address: info.peer_address,
-                    voter: config.voters.contains(id),
-                }
-            })
-            .collect();
-        members.sort_by_key(|member| !member.voter);
-        let report = ApplicationReport {
-            applied: applied.position.index.0,
-            applied_term: applied.position.term.0,
-            revision: mvcc.current_revision().0,
-            compacted: mvcc.compacted_revision().map(|revision| revision.0),
-            keys: size.keys,
-            rows: size.revisions,
-            bytes: size.in_use,
-            members,
-        };
-        found.insert(group, (state, report));
-    }
-    Ok(found)
 }
 
 /// What the verdict is made of.
@@ -578,10 +455,17 @@ impl Facts<'_> {
         }
         if self.state.damaged {
             let reason = self.state.problem.clone().unwrap_or_default();
+            if self.state.repairable {
+                return verdict(
+                    Action::Repair,
+                    format!("the state needs a repair: {reason}"),
+                    "start the node; if damage comes back, suspect the disk. A damaged value that no member has is lost: restore a backup",
+                );
+            }
             return verdict(
                 Action::Rebuild,
                 format!(
-                    "the state is damaged ({reason}); a start repairs single values, or else moves it to quarantine and rebuilds it from {replayed} log entries"
+                    "the state is damaged ({reason}); a start moves it to quarantine, keeps the intact shards, and rebuilds the others from the log"
                 ),
                 "start the node; if damage comes back, suspect the disk",
             );

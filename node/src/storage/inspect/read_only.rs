@@ -12,7 +12,7 @@ pub(super) fn is_read_only(volume: &Path) -> bool {
 /// The verdict about a read-only volume with this verdict otherwise.
 pub(super) fn verdict(otherwise: Verdict) -> Verdict {
     match otherwise.action {
-        Action::Start | Action::Rebuild | Action::Wait | Action::Unknown => Verdict {
+        Action::Start | Action::Repair | Action::Rebuild | Action::Wait | Action::Unknown => Verdict {
             action: Action::Refuse,
             text: format!(
                 "the volume is mounted read-only here, and a start writes to it; otherwise: {}",

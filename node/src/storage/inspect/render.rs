@@ -105,6 +105,7 @@ fn write(report: &Report, out: &mut String) -> std::fmt::Result {
     let state = &report.state;
     match &state.marker {
         Found::Read(marker) => writeln!(out, "state     {}, marker {marker:?}", ByteSize(state.bytes))?,
+        Found::Missing if state.damaged => writeln!(out, "state     {}, no marker", ByteSize(state.bytes))?,
         Found::Missing => writeln!(out, "state     none, or its creation was cut short (no marker)")?,
         Found::Problem(problem) => writeln!(out, "state     BROKEN: the marker cannot be read: {problem}")?,
     }

@@ -32,6 +32,8 @@ const SEEKS_MIN: usize = 5;
 pub struct SpaceUse {
     /// sled's file.
     pub sled_file: u64,
+    /// The copy of it that is being written.
+    pub sled_copy: u64,
     /// Its rows.
     pub sled_rows: u64,
     /// The part of them that a cleaning moves to the value log.
@@ -194,13 +196,19 @@ impl SledStore {
     /// # Errors
     /// If the disk fails.
     pub fn space_use(&self) -> Result<SpaceUse, StoreError> {
-        let format = self.writing().format;
+        let (format, sled_copy) = {
+            let writing = self.writing();
+            // The copy's own thread reports its failure.
+            let copied = writing.copy.as_ref().and_then(|copy| copy.sled_bytes().ok());
+            (writing.format, copied.unwrap_or_default())
+        };
         self.call(&self.current(), "measure", |database| {
             let (sled_file, value_file) = (database.sled_bytes()?, database.values.size_on_disk()?);
             let writer = database.lock_writer();
             let census = &writer.census;
             Ok(SpaceUse {
                 sled_file,
+                sled_copy,
                 sled_rows: census.row_bytes,
                 inline_values: census.inline_bytes,
                 value_file,
