@@ -204,6 +204,18 @@ impl Cluster {
             .collect()
     }
 
+    /// Creates tenants of one shard with a port each, and returns the members' addresses for their clients.
+    pub(super) fn create_tenants(&self, tenants: usize) -> Result<Vec<String>> {
+        self.mapped()?;
+        let mut addresses = Vec::new();
+        for tenant in 0..tenants {
+            let (path, port) = (format!("/v1/keyspaces/tenant-{tenant}"), free_port()?);
+            self.put(&path, &json!({"shards": 1, "port": port}))?;
+            addresses.extend(self.endpoints_at(port));
+        }
+        Ok(addresses)
+    }
+
     /// URLs of our members' admin ports.
     pub(super) fn admin_urls(&self) -> Vec<String> {
         let scheme = self.scheme();

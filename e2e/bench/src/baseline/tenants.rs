@@ -5,10 +5,9 @@ use std::path::Path;
 
 use althing_harness::Result;
 use bytes::Bytes;
-use serde_json::json;
 
 use super::{Figures, ROUNDS, start};
-use crate::cluster::{READY_LIMIT, free_port};
+use crate::cluster::READY_LIMIT;
 use crate::load::{self, Clock, Connections, PUTS_UNDER_WAY, Puts, failed};
 use crate::plan::VALUE_BYTES;
 use crate::raise_file_limit;
@@ -24,13 +23,7 @@ fn measure_with(tenants: usize, nodes: [&Path; 2], folder: &Path, figures: &mut 
     let runtime = load::runtime()?;
     let member = |side: usize| {
         let cluster = start(nodes[side], Vec::new(), 1, &folder.join(format!("{tenants}-{side}")))?;
-        cluster.mapped()?;
-        let mut addresses = Vec::new();
-        for tenant in 0..tenants {
-            let (path, port) = (format!("/v1/keyspaces/tenant-{tenant}"), free_port()?);
-            cluster.put(&path, &json!({"shards": 1, "port": port}))?;
-            addresses.extend(cluster.endpoints_at(port));
-        }
+        let addresses = cluster.create_tenants(tenants)?;
         cluster.wait_until_settled(READY_LIMIT)?;
         let connections = runtime.block_on(Connections::open(&addresses));
         Ok::<_, althing_harness::Error>((cluster, connections.map_err(failed("a connection"))?))

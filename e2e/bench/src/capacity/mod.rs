@@ -12,10 +12,9 @@ use althing_harness::command::wait_until;
 use althing_harness::error::{Error, Result};
 use althing_harness::progress::Step;
 use serde::Serialize;
-use serde_json::json;
 use tokio::runtime::Runtime;
 
-use crate::cluster::{Cluster, Programs, free_port};
+use crate::cluster::{Cluster, Programs};
 use crate::load::{self, failed};
 use crate::report::{Place, System, mib};
 use crate::{ETCD, Folder, filesystem, place, usage};
@@ -222,13 +221,7 @@ pub fn capacity(options: &Options, node: &Path) -> Result<Report> {
     let mut programs = Programs::new(&Binaries::build_family(ETCD)?, node, None);
     programs.wrapper = cgroups.wrapper();
     let cluster = Cluster::start_members(System::Althing, 1, &programs, &folder.0)?;
-    cluster.mapped()?;
-    let mut addresses = Vec::new();
-    for tenant in 0..options.tenants {
-        let (path, port) = (format!("/v1/keyspaces/tenant-{tenant}"), free_port()?);
-        cluster.put(&path, &json!({"shards": 1, "port": port}))?;
-        addresses.extend(cluster.endpoints_at(port));
-    }
+    let addresses = cluster.create_tenants(options.tenants)?;
     let mut run = CapacityRun {
         cluster,
         cgroups: &cgroups,

@@ -26,7 +26,6 @@ use althing_harness::progress::Step;
 use althing_harness::single::Member;
 use futures::{StreamExt, TryStreamExt, stream};
 use hyper::Method;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::runtime::{Builder, Runtime};
@@ -68,6 +67,8 @@ const READY_LIMIT_EACH: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_secs(2);
 /// Time between the last cluster's readiness and the idle phase: the last Events are written, and memory is given back.
 const CALM: Duration = Duration::from_secs(20);
+/// The least for the ports and connections of the members, which run in this process.
+const FILES: u64 = 4_096;
 /// The histogram of the operator that is read, and its label.
 const TOOK: &str = "althing_operator_reconcile_duration_seconds";
 const OF_CLUSTERS: &str = "kind=\"RaftCluster\"";
@@ -75,7 +76,7 @@ const OF_CLUSTERS: &str = "kind=\"RaftCluster\"";
 /// Starts a kube-apiserver and the operator, and runs a measurement with them.
 fn with_operator<T>(program: &Path, measure: impl FnOnce(&Measured, &Client, &Runtime) -> Result<T>) -> Result<T> {
     let (etcd, kubernetes) = (Binaries::build_family(ETCD)?, Binaries::build_family(KUBERNETES)?);
-    raise_descriptor_limit();
+    crate::raise_file_limit(FILES)?;
     let folder = Folder::create()?;
     let step = Step::begin("starting kube-apiserver and the operator");
     let store = Member::start(System::Etcd, &etcd.path("etcd"))?;
@@ -164,16 +165,6 @@ fn audit_policy() -> String {
 pub(super) fn runtime() -> Result<Runtime> {
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
     runtime.map_err(Error::io("start", "a runtime"))
-}
-
-/// Each member takes some file descriptors of this process. If the system refuses more, a member will not be able to listen.
-fn raise_descriptor_limit() {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    let raised = Rlimit {
-        current: maximum,
-        maximum,
-    };
-    let _ = setrlimit(Resource::Nofile, raised);
 }
 
 /// Declares all clusters, and waits until they are Ready. Returns how long that took.
