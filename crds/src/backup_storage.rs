@@ -232,7 +232,3 @@ pub struct RestorableWindow {
     /// The newest one. It may stand still while no key changes.
     pub until: Time,
 }
-
-pub(crate) fn default_keyspace() -> String {
-    crate::names::DEFAULT_KEYSPACE.to_owned()
-}

@@ -1,4 +1,4 @@
-//! `RaftRestore`: loads a backup into a keyspace.
+//! `RaftRestore`: loads backups into a new cluster, or into one keyspace.
 
 #![allow(
     unreachable_pub,
@@ -9,9 +9,10 @@ use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
 use crate::JobPodTemplate;
-use crate::backup_storage::{BackupCluster, BackupRunStatus, BackupStorage, default_keyspace};
+use crate::backup_storage::{BackupCluster, BackupRunStatus, BackupStorage};
+use crate::names::DEFAULT_KEYSPACE;
 
-/// Loads a backup into a keyspace that has never had a key.
+/// Loads backups into a cluster or a keyspace that has never had a key.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[kube(
     group = "althing.dev",
@@ -23,7 +24,7 @@ use crate::backup_storage::{BackupCluster, BackupRunStatus, BackupStorage, defau
     namespaced,
     status = "BackupRunStatus",
     derive = "PartialEq",
-    doc = "Loads a backup into a keyspace of a RaftCluster that has never had a key, such as that of a new cluster.",
+    doc = "Loads backups into a new RaftCluster, or into one keyspace that has never had a key.",
     selectable = ".spec.clusterRef.name",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name"),
     printcolumn(name = "Keyspace", type_ = "string", json_path = ".spec.keyspace"),
@@ -43,27 +44,30 @@ use crate::backup_storage::{BackupCluster, BackupRunStatus, BackupStorage, defau
 #[x_kube(
     validation = Rule::new("!has(self.revision) || !has(self.time)")
         .message("spec.revision and spec.time both say what to restore; write one of them, or none for the newest state"),
-    validation = Rule::new("!has(self.allKeyspaces) || !self.allKeyspaces || (self.keyspace == 'default' && !has(self.savedKeyspace) && !has(self.revision) && !has(self.prefix))")
+    validation = Rule::new("!has(self.allKeyspaces) || !self.allKeyspaces || ((!has(self.keyspace) || self.keyspace == 'default') && !has(self.savedKeyspace) && !has(self.revision) && !has(self.prefix))")
         .message("spec.allKeyspaces takes only spec.time: keyspace, savedKeyspace, revision and prefix are about one keyspace"),
-    validation = Rule::new("!has(self.test) || !self.test || self.keyspace.startsWith('restore-test-')")
+    validation = Rule::new("!has(self.test) || !self.test || (has(self.keyspace) && self.keyspace.startsWith('restore-test-'))")
         .message("spec.test deletes the keyspace afterwards, so spec.keyspace must begin with restore-test-"),
-    validation = Rule::new("!has(self.replace) || self.replace.confirmKeyspace == self.keyspace")
+    validation = Rule::new("!has(self.replace) || self.replace.confirmKeyspace == (has(self.keyspace) ? self.keyspace : 'default')")
         .message("spec.replace discards the keys of spec.keyspace; to consent, write its name into spec.replace.confirmKeyspace"),
     validation = Rule::new("!has(self.replace) || (!has(self.prefix) && (!has(self.test) || !self.test))")
         .message("spec.replace is for a whole keyspace, and takes neither spec.prefix nor spec.test"),
-    validation = Rule::new("!has(self.replace) || (self.replace.saveAs != self.keyspace && (!has(self.savedKeyspace) || self.replace.saveAs != self.savedKeyspace))")
-        .message("spec.replace.saveAs must be a name that no keyspace has, such as blue-before-rollback")
+    validation = Rule::new("!has(self.replace) || (self.replace.saveAs != self.replace.confirmKeyspace && (!has(self.savedKeyspace) || self.replace.saveAs != self.savedKeyspace))")
+        .message("spec.replace.saveAs must be a name that no keyspace has, such as blue-before-rollback"),
+    validation = Rule::new("!has(self.skipUnsaved) || !self.skipUnsaved || (has(self.time) && !has(self.keyspace) && !has(self.savedKeyspace) && !has(self.prefix) && !has(self.replace)) || (has(self.time) && has(self.allKeyspaces) && self.allKeyspaces)")
+        .message("spec.skipUnsaved is for a restore of all keyspaces to spec.time")
 )]
 pub struct RaftRestoreSpec {
     /// The cluster, in the same namespace. It may be declared together with this object.
     pub cluster_ref: BackupCluster,
-    /// The keyspace to load. Without spec.replace, it must not have had a key. If there is none, it is made.
-    #[serde(default = "default_keyspace")]
+    /// The only keyspace to load. Without spec.replace, it must not have had a key. If there is none, it is made. If not given, all are
+    /// restored, into a cluster without keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 40))]
     #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')")
         .message("spec.keyspace must be the name of a keyspace, such as default"))]
-    pub keyspace: String,
-    /// Restores all keyspaces of a backup with allKeyspaces, into a cluster without keys.
+    pub keyspace: Option<String>,
+    /// As naming no keyspace, but refuses a storage that has only backups of default.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub all_keyspaces: bool,
     /// Where the backup is.
@@ -88,6 +92,9 @@ pub struct RaftRestoreSpec {
     #[x_kube(validation = Rule::new("self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]+)?(Z|[+-][0-9]{2}:[0-9]{2})$')")
         .message("spec.time must be a time such as 2026-01-31T12:00:00Z"))]
     pub time: Option<String>,
+    /// States that keyspaces whose backups lack spec.time may stay closed. Otherwise they refuse the restore of all.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_unsaved: bool,
     /// The id of the cluster whose backups to take. Needed if several have written to the storage; the
     /// restore then lists them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -109,6 +116,22 @@ pub struct RaftRestoreSpec {
     /// Rolls back a keyspace that serves: its keys are backed up, and then replaced. Its address, certificates and users stay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replace: Option<KeyspaceReplacement>,
+}
+
+impl RaftRestoreSpec {
+    /// The keyspace that is loaded. A restore of all closes `default` first.
+    #[must_use]
+    pub fn target(&self) -> &str {
+        self.keyspace.as_deref().unwrap_or(DEFAULT_KEYSPACE)
+    }
+
+    /// Whether all keyspaces are restored. Objects that release 0.1 stored name `default`, also beside `allKeyspaces`.
+    #[must_use]
+    pub fn is_of_all(&self) -> bool {
+        let names = [&self.keyspace, &self.saved_keyspace, &self.prefix];
+        self.all_keyspaces
+            || names.iter().all(|name| name.is_none()) && self.revision.is_none() && self.replace.is_none()
+    }
 }
 
 /// The consent to replace the keys of a keyspace.

@@ -24,6 +24,9 @@ pub struct RestoreSource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64), extend("format" = "date-time"))]
     pub time: Option<String>,
+    /// States that keyspaces of a cluster whose backups lack the time may stay closed. Otherwise they refuse the restore of all.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_unsaved: bool,
     /// The id of the cluster whose backups to take. Needed if several have written to the storage; the
     /// restore then lists them.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -92,6 +92,27 @@ fn naming_no_keyspace_saves_all_and_stored_objects_keep_their_meaning() {
 }
 
 #[test]
+fn a_restore_that_names_no_keyspace_is_of_all_and_stored_objects_keep_their_meaning() {
+    let replace = json!({"confirmKeyspace": "default", "saveAs": "before"});
+    for (more, is_of_all) in [
+        (json!({}), true),
+        (json!({"time": "2026-01-31T12:00:00Z", "skipUnsaved": true}), true),
+        (json!({"allKeyspaces": true}), true),
+        (json!({"allKeyspaces": true, "keyspace": "default"}), true),
+        (json!({"keyspace": "default"}), false),
+        (json!({"savedKeyspace": "blue"}), false),
+        (json!({"replace": replace}), false),
+    ] {
+        let restore: RaftRestore = object("RaftRestore", &more);
+        assert!(restore.validate_cel().is_ok(), "{more}");
+        assert_eq!(
+            (restore.spec.is_of_all(), restore.spec.target()),
+            (is_of_all, "default")
+        );
+    }
+}
+
+#[test]
 fn a_backup_is_made_once() {
     let [before, after] = [1, 2].map(|count| object::<RaftBackup>("RaftBackup", &json!({"keep": {"backups": count}})));
     assert!(before.validate_cel_update(&before).is_ok());
@@ -109,6 +130,11 @@ fn a_restore_names_one_moment_and_a_test_cannot_delete_a_keyspace_of_clients() {
             "write one of them",
         ),
         (json!({"time": "yesterday"}), "must be a time such as"),
+        (json!({"skipUnsaved": true}), "all keyspaces to spec.time"),
+        (
+            json!({"replace": {"confirmKeyspace": "blue", "saveAs": "before"}}),
+            "to consent",
+        ),
         (json!({"test": true}), "must begin with restore-test-"),
     ] {
         refused(restore(more), says);

@@ -81,7 +81,7 @@ impl<'a> Cli<'a> {
     }
 
     #[track_caller]
-    fn fails(self, line: &str, cause: &str) -> Value {
+    pub(crate) fn fails(self, line: &str, cause: &str) -> Value {
         run(&mut self.command(line)).unwrap_err();
         let report = self.report();
         assert!(report["failure"].as_str().unwrap().contains(cause), "{line}: {report}");
@@ -289,7 +289,16 @@ async fn a_purged_tenant_takes_the_place_of_its_names_next_one_only_when_its_uid
     drop_blue(&cluster);
     cluster.put_keyspace("blue", &json!({"shards": 1}));
     cli.is_refused("restore all --keyspace=blue", &format!("--tenant {first}"));
+    for line in [
+        "restore all --keyspace=blue --name=blue --replace=before",
+        "restore all --keyspace=copy --name=blue",
+    ] {
+        cli.is_refused(line, &format!("--tenant {first}"));
+    }
     assert_eq!(names(&cluster.client(0, "blue")).await, "");
+    // As a layout with restoreFrom declares it.
+    cluster.put_keyspace("blue", &json!({"shards": 1, "loading": true}));
+    cli.is_refused("restore all --keyspace=blue", &format!("--tenant {first}"));
     cli.succeeds(&format!("restore all --keyspace=blue --tenant={first}"));
     assert_eq!(names(&cluster.client(0, "blue")).await, "first");
     assert_eq!(blue(&cluster)["uid"], first);

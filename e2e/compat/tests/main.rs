@@ -5,6 +5,7 @@ mod archive;
 mod backups;
 mod build;
 mod cluster;
+mod fleets;
 mod interfaces;
 mod keyspace;
 mod large_clusters;

@@ -65,6 +65,16 @@ fn althing(build: &Build, cluster: &Cluster, location: &Path, line: &str) -> Str
     run(cli(build, action, location, cluster).args(flags.split(' '))).unwrap()
 }
 
+/// The flag that names the tenant of [`EARLY_BACKUPS`], whose UID is that of its first keyspace.
+fn early_tenant(early: &Path) -> String {
+    let saved = manifests(&early.join(ROLLED_BACK)).pop().unwrap();
+    format!(
+        "--tenant={}-{}",
+        saved["cluster"].as_str().unwrap(),
+        saved["keyspaceId"]
+    )
+}
+
 fn open(volume: &Path) -> (Cluster, TenantRecord) {
     let (directory, record) = archive::unpack(volume);
     (Cluster::open(directory), record)
@@ -107,7 +117,10 @@ async fn a_rollback_to_a_backup_with_shorter_revisions_does_not_go_back() {
         let (early, client) = (backups.path().join(EARLY_BACKUPS), cluster.client(0, ROLLED_BACK));
         let mut newest = record.revision;
         for save_as in ["second", "third"] {
-            let rollback = format!("restore --keyspace={ROLLED_BACK} --name={ROLLED_BACK} --replace={save_as}");
+            let rollback = format!(
+                "restore --keyspace={ROLLED_BACK} {} --replace={save_as}",
+                early_tenant(&early)
+            );
             althing(&Build::Current, &cluster, &early, &rollback);
             let revisions = client.write_round(3).await;
             assert!(revisions[0] > newest, "{revisions:?} after {newest}");
@@ -176,7 +189,9 @@ async fn an_interrupted_rollback_that_is_repeated_under_another_name_does_not_go
             cluster.put_keyspace(ROLLED_BACK, &json!({"shards": 1, "loading": is_closed}));
         }
         // Nothing tells a keyspace that was created again from the next tenant of its name.
-        let named = is_closed.map(|_| format!(" --name={ROLLED_BACK}")).unwrap_or_default();
+        let named = is_closed
+            .map(|_| format!(" {}", early_tenant(&early)))
+            .unwrap_or_default();
         run(&format!("restore --replace=second{named}"));
         let revision = cluster.client(0, ROLLED_BACK).put("a/next", "").await.unwrap();
         assert!(revision > record.revision, "{revision}");

@@ -1,21 +1,24 @@
 //! Which keyspaces a cluster had, with their layouts. A restore of all keyspaces reads this instead of listing directories,
 //! so it does not bring back tenants that were dropped.
 //!
-//! An index is written whenever it differs from the one before or that is a day old, and after the backups that it names.
-//! It goes only with its history.
+//! An index is written after the backups that it names, whenever it differs from its cluster's last one, or that is a day old or older
+//! than a full backup of `default`. It goes only with its history.
 
 use crate::departed::Purge;
+use crate::owners::Folder;
 use crate::storage::Storage;
 use crate::{BackupError, RENEWAL_SECONDS};
 use althing_admin::KeyspaceRequest;
 use althing_admin::tenants::{Order, TenantList, state_id};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// No keyspace has an underscore in its name.
 const DIRECTORY: &str = "_cluster";
 /// The format that this version writes, and the newest that it reads.
 const INDEX_FORMAT: u32 = 1;
+/// A cluster whose newest index is so many seconds behind another's has missed its daily one.
+const SILENT_SECONDS: u64 = 2 * RENEWAL_SECONDS;
 
 /// The keyspaces of a cluster that have a backup, or whose backup has failed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -45,17 +48,35 @@ pub struct IndexedKeyspace {
     pub since: u64,
 }
 
-fn path(time: u64) -> String {
-    format!("{DIRECTORY}/{time:020}.json")
+/// An index in the storage.
+struct IndexObject {
+    time: u64,
+    /// `None`: an earlier release has written it, whose names have only the time.
+    cluster: Option<String>,
+    path: String,
 }
 
-/// When indexes were written.
-async fn times(storage: &Storage) -> Result<BTreeSet<u64>, BackupError> {
-    let names = storage.names(DIRECTORY).await?;
-    Ok(names
-        .iter()
-        .filter_map(|name| name.strip_suffix(".json")?.parse().ok())
-        .collect())
+impl IndexObject {
+    /// All that may be a cluster's, or any's; the newest first.
+    async fn list(storage: &Storage, of: Option<&str>) -> Result<Vec<Self>, BackupError> {
+        let parse = |name: &String| {
+            let mut parts = name.strip_suffix(".json")?.splitn(2, '-');
+            let (time, cluster) = (parts.next()?.parse().ok()?, parts.next());
+            let is_wanted = cluster.zip(of).is_none_or(|(cluster, of)| cluster == of);
+            is_wanted.then(|| Self {
+                time,
+                cluster: cluster.map(str::to_owned),
+                path: format!("{DIRECTORY}/{name}"),
+            })
+        };
+        let mut objects = Vec::from_iter(storage.names(DIRECTORY).await?.iter().filter_map(parse));
+        objects.sort_by(|one, other| other.path.cmp(&one.path));
+        Ok(objects)
+    }
+
+    async fn read(&self, storage: &Storage) -> Result<ClusterIndex, BackupError> {
+        crate::manifest::decode_json(&self.path, &storage.read(&self.path).await?, INDEX_FORMAT)
+    }
 }
 
 impl ClusterIndex {
@@ -125,6 +146,11 @@ impl ClusterIndex {
         recorded.or_else(|| Some(state_id(&self.cluster, self.keyspaces.get(name)?.id)))
     }
 
+    pub(crate) fn keyspace_of(&self, uid: &str) -> Option<&IndexedKeyspace> {
+        let recorded = self.tenants.iter().find(|(_, own)| *own == uid);
+        self.keyspaces.get(recorded?.0)
+    }
+
     /// The earliest time to which all its keyspaces can be restored, given the time of each one's oldest backup. A keyspace that
     /// came later limits that only once its first backup has expired. Pure.
     #[must_use]
@@ -151,38 +177,64 @@ impl ClusterIndex {
         cluster: Option<&str>,
         until: u64,
     ) -> Result<Option<(u64, Self)>, BackupError> {
-        for time in times(storage).await?.into_iter().rev().filter(|time| *time <= until) {
-            let index = Self::read_at(storage, time).await?;
-            if cluster.is_none_or(|cluster| cluster == index.cluster) {
-                return Ok(Some((time, index)));
+        for object in IndexObject::list(storage, cluster).await? {
+            if object.time <= until {
+                let index = object.read(storage).await?;
+                if cluster.is_none_or(|cluster| cluster == index.cluster) {
+                    return Ok(Some((object.time, index)));
+                }
             }
         }
         Ok(None)
     }
 
-    /// Whether the newest index, which has this time, is to be written again although nothing has changed.
+    /// The newest one of each cluster that has not fallen silent.
+    pub(crate) async fn read_current(storage: &Storage) -> Result<Vec<Self>, BackupError> {
+        let (objects, mut current) = (IndexObject::list(storage, None).await?, BTreeMap::new());
+        for object in objects
+            .iter()
+            .take_while(|object| objects[0].time - object.time < SILENT_SECONDS)
+        {
+            if object
+                .cluster
+                .as_ref()
+                .is_none_or(|cluster| !current.contains_key(cluster))
+            {
+                let index = object.read(storage).await?;
+                current.entry(index.cluster.clone()).or_insert(index);
+            }
+        }
+        Ok(current.into_values().collect())
+    }
+
+    /// Whether this newest index, which has the time `written`, is to be written again although nothing has changed. An expiry rule
+    /// must not take it before the full backup of `default`, with which each restore of all keyspaces begins.
     ///
     /// # Errors
     /// If the storage cannot be listed.
-    pub async fn is_old(storage: &Storage, written: u64, now: u64) -> Result<bool, BackupError> {
+    pub async fn is_old(&self, storage: &Storage, written: u64, now: u64) -> Result<bool, BackupError> {
         // An expiry rule goes by the storage's clock.
-        let stored = storage.newest(DIRECTORY).await?.unwrap_or(written);
-        Ok(written.min(stored).saturating_add(RENEWAL_SECONDS) <= now)
-    }
-
-    async fn read_at(storage: &Storage, time: u64) -> Result<Self, BackupError> {
-        let object = path(time);
-        crate::manifest::decode_json(&object, &storage.read(&object).await?, INDEX_FORMAT)
+        let Some(stored) = storage.modified(&self.path(written)).await? else {
+            return Ok(true);
+        };
+        let default = Folder::of_default(storage, &self.cluster).await?;
+        let full = storage.newest(&format!("{}/full", default.name())).await?;
+        Ok(Some(stored) < full || written.min(stored).saturating_add(RENEWAL_SECONDS) <= now)
     }
 
     /// Deletes those that a cluster has written.
     pub(crate) async fn delete_of(storage: &Storage, cluster: &str) -> Result<(), BackupError> {
-        for time in times(storage).await? {
-            if Self::read_at(storage, time).await?.cluster == cluster {
-                storage.remove(&path(time)).await?;
+        for object in IndexObject::list(storage, Some(cluster)).await?.iter().rev() {
+            if object.read(storage).await?.cluster == cluster {
+                storage.remove(&object.path).await?;
             }
         }
         Ok(())
+    }
+
+    /// The clusters of a fleet write in the same second.
+    fn path(&self, time: u64) -> String {
+        format!("{DIRECTORY}/{time:020}-{}.json", self.cluster)
     }
 
     /// Id of the cluster that has written it.
@@ -197,7 +249,7 @@ impl ClusterIndex {
     /// After all tries.
     pub async fn write(&self, storage: &Storage, time: u64) -> Result<(), BackupError> {
         let json = serde_json::to_vec_pretty(self).expect("invariant: an index has text keys");
-        storage.write(&path(time), json.into()).await
+        storage.write(&self.path(time), json.into()).await
     }
 }
 
@@ -236,7 +288,8 @@ mod tests {
         let storage = Storage::open(directory.path().to_str().unwrap()).unwrap();
         let first = r#"{"format":1,"cluster":"c1","keyspaces":{"blue":{"id":2,"layout":{"shards":3},"since":10}}}"#;
         for (time, json) in [(10, first), (20, r#"{"format":2}"#), (30, "{")] {
-            storage.write(&path(time), json.into()).await.unwrap();
+            let path = format!("_cluster/{time:020}.json");
+            storage.write(&path, json.into()).await.unwrap();
         }
         let at = |time| ClusterIndex::read(&storage, time);
         assert_eq!(at(9).await, Ok(None));

@@ -3,7 +3,6 @@
 use crate::BackupError;
 use crate::catalog::{UNMARKED_SECONDS, made, writers};
 use crate::cluster_index::ClusterIndex;
-use crate::history::DEFAULT_KEYSPACE;
 use crate::manifest::{Manifest, Writer};
 use crate::owners::{Folder, Owner};
 use crate::storage::Storage;
@@ -54,7 +53,8 @@ pub async fn sweep(
     if purges.is_empty() {
         return Ok(purges);
     }
-    let mut fulls = storage.list_kinds(DEFAULT_KEYSPACE, &["full"]).await?.0.manifests;
+    let default = Folder::of_default(storage, &list.cluster).await?;
+    let mut fulls = storage.list_kinds(default.name(), &["full"]).await?.0.manifests;
     fulls.retain(|full| full.cluster == list.cluster);
     let mut ended = Vec::new();
     for (uid, purge) in purges
@@ -106,14 +106,17 @@ async fn delete_all(storage: &Storage, mut backups: Vec<Manifest>) -> Result<(),
 /// Deletes all backups of a tenant: of each cluster and writer, and under each name. Returns their number.
 ///
 /// # Errors
-/// `NoBackup` if it has none, or the newest index has it. Also if the storage refuses, or one that may be the tenant's is left.
+/// `NoBackup` if it has none, or a cluster's newest index has it. Also if the storage refuses, or one that may be the tenant's is left.
 pub async fn delete(storage: &Storage, uid: &str) -> Result<usize, BackupError> {
     let refuse = |what: String| Err(BackupError::NoBackup { what });
-    if let Some((_, index)) = ClusterIndex::read(storage, u64::MAX).await?
-        && let Some(name) = index
-            .keyspaces
-            .keys()
-            .find(|name| index.uid(name).as_deref() == Some(uid))
+    let indexes = ClusterIndex::read_current(storage).await?;
+    let has_it = |index: &ClusterIndex| {
+        let mut names = index.keyspaces.keys();
+        names.find(|name| index.uid(name).as_deref() == Some(uid)).cloned()
+    };
+    // A lost cluster's index still has the tenants that its successor has purged.
+    if let Some(name) = indexes.iter().find_map(has_it)
+        && indexes.iter().all(|index| !index.purged.contains_key(uid))
     {
         return refuse(format!(
             "tenant {uid} is the keyspace {name} in the newest backup of all keyspaces; nothing was deleted. Delete the tenant \

@@ -3,11 +3,13 @@
 //!
 //! A heartbeat lists the saved revisions of all keyspaces of a cluster, or of one that is saved alone. Each is a new object.
 
+mod confirmed;
 mod earlier;
 mod pace;
 #[cfg(test)]
 mod tests;
 
+pub use confirmed::ConfirmedTimes;
 pub use pace::HeartbeatPace;
 
 use crate::BackupError;
@@ -42,6 +44,9 @@ struct Heartbeat {
     time: u64,
     /// Since when the cluster has been saving these keyspaces.
     first: u64,
+    /// The same for those that came later, by their ids.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    later: BTreeMap<u32, u64>,
     /// Until when the cluster counts as alive.
     alive_until: u64,
     /// By when a continuous backup has written the next one, at the latest.
@@ -51,10 +56,17 @@ struct Heartbeat {
     keyspaces: BTreeMap<u32, SavedKeyspace>,
 }
 
+impl Heartbeat {
+    /// Since when the cluster has been saving one of its keyspaces.
+    fn since(&self, id: u32) -> u64 {
+        self.later.get(&id).copied().unwrap_or(self.first)
+    }
+}
+
 /// How far a keyspace is saved.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SavedKeyspace {
-    /// The name of its backups.
+    /// The folder of its backups.
     pub name: String,
     /// Its newest saved revision, and until when that was the newest one.
     pub saved: Mark,
@@ -142,12 +154,17 @@ impl<'a> HeartbeatWriter<'a> {
         }
     }
 
+    /// Keeps the last one, although the next one has the same keyspaces.
+    pub fn keep_last(&mut self) {
+        self.last = None;
+    }
+
     fn tag(&self) -> String {
         sha256(self.writer.name.as_bytes())[..WRITER_DIGITS].to_owned()
     }
 
     /// Writes one. `next` is from the [`HeartbeatPace`] of a continuous backup. Returns the conflict, if another cluster that may be alive
-    /// has saved the same names since this one began.
+    /// has saved into one of the folders at the same time as this one.
     ///
     /// # Errors
     /// If the storage cannot be read or written.
@@ -164,12 +181,23 @@ impl<'a> HeartbeatWriter<'a> {
         let before = series.newest(storage).await?;
         let before = before.filter(|before| before.keyspaces.keys().any(|id| ids.contains(id)));
         let alive_until = next.unwrap_or(now + SINGLE_ALIVE_SECONDS);
+        let first = before.as_ref().map_or(now, |before| before.first);
+        let since = |id: u32| {
+            let known = before.as_ref().filter(|before| before.keyspaces.contains_key(&id));
+            known.map_or(now, |before| before.since(id))
+        };
+        let later = BTreeMap::from_iter(
+            ids.iter()
+                .map(|id| (*id, since(*id)))
+                .filter(|(_, since)| *since != first),
+        );
         let own = Heartbeat {
             format: BACKUP_FORMAT,
             cluster: cluster.to_owned(),
             writer: self.writer.name.clone(),
             time: now,
-            first: before.as_ref().map_or(now, |before| before.first),
+            first,
+            later,
             alive_until: before.map_or(0, |before| before.alive_until).max(alive_until),
             next,
             keyspaces,
@@ -192,12 +220,20 @@ impl<'a> HeartbeatWriter<'a> {
         let is_relevant = |cluster: &str, scope: &str| {
             cluster != own.cluster && (scope == self.scope || [scope, &self.scope].contains(&ALL))
         };
-        let names = BTreeSet::from_iter(own.keyspaces.values().map(|keyspace| &keyspace.name));
+        let periods = own.keyspaces.iter();
+        let periods = periods.map(|(id, keyspace)| (&keyspace.name, (own.since(*id), keyspace.saved.time)));
+        let periods = BTreeMap::from_iter(periods);
+        // One cluster after the other has saved a tenant that has moved.
+        let overlaps = |other: &Heartbeat| {
+            other.keyspaces.iter().any(|(id, keyspace)| {
+                let period = periods.get(&keyspace.name);
+                period.is_some_and(|(since, until)| keyspace.saved.time > *since && *until > other.since(*id))
+            })
+        };
         for series in Series::list_all(self.storage, is_relevant).await? {
             if let Some(other) = series.newest(self.storage).await?
-                && other.time > own.first
                 && other.alive_until > own.time
-                && other.keyspaces.values().any(|keyspace| names.contains(&keyspace.name))
+                && overlaps(&other)
             {
                 return Ok(Some(format!(
                     "cluster {} writes to this location too, last at {}; this is cluster {}. Both keep their backups, and a restore \
@@ -254,33 +290,6 @@ pub async fn resolve(storage: &Storage, backups: &[Manifest], point: Point) -> R
         }
     }
     Ok(point)
-}
-
-/// What the backups of a whole cluster did around a time.
-#[derive(Debug, Default)]
-pub struct Surroundings {
-    /// The last time before at which all that were being saved were current, and the first one after.
-    pub nearest: Vec<u64>,
-    /// The ids of the keyspaces that were saved next; `None`: there is no later heartbeat.
-    pub saved_next: Option<BTreeSet<u32>>,
-}
-
-impl Surroundings {
-    /// Reads the heartbeats around a time.
-    ///
-    /// # Errors
-    /// If the storage refuses.
-    pub async fn read(storage: &Storage, cluster: &str, time: u64) -> Result<Self, BackupError> {
-        let series = Series::list(storage, cluster, ALL).await?;
-        let [before, since] = series.around(time);
-        let before = find(storage, &before, |_| true).await?;
-        let next = find(storage, &since, |_| true).await?;
-        let current = |heartbeat: &Heartbeat| heartbeat.keyspaces.values().map(|keyspace| keyspace.saved.time).min();
-        Ok(Self {
-            nearest: before.iter().chain(&next).filter_map(current).collect(),
-            saved_next: next.map(|next| next.keyspaces.into_keys().collect()),
-        })
-    }
 }
 
 /// From when a cluster's backups count as stopped, unless it writes again.

@@ -116,7 +116,7 @@ impl ClusterHistory {
     /// `NoBackup` if none has, or it has no backups.
     pub async fn folder(&self, storage: &Storage, name: &str) -> Result<Folder, BackupError> {
         if name == DEFAULT_KEYSPACE {
-            return Folder::read(storage, name).await;
+            return Folder::of_default(storage, &self.cluster).await;
         }
         let (Some(indexed), Some(uid)) = (self.index.keyspaces.get(name), self.index.uid(name)) else {
             return Err(BackupError::NoBackup {
@@ -157,7 +157,11 @@ impl ClusterHistory {
         let Some((written, newest)) = ClusterIndex::read(storage, until).await? else {
             return Ok(None);
         };
-        let mut histories = Histories::of(&storage.list_readable(DEFAULT_KEYSPACE).await?.0.manifests);
+        let mut histories = Histories::default();
+        for folder in Folder::all(storage, DEFAULT_KEYSPACE).await? {
+            let backups = storage.list_readable(folder.name()).await?.0.manifests;
+            backups.iter().for_each(|backup| histories.add_backup(backup));
+        }
         histories.add(newest.cluster(), written, Revision(0));
         histories.narrow(|cluster, _| Some(cluster) != target);
         let cluster = if let Some(named) = named {
@@ -166,9 +170,18 @@ impl ClusterHistory {
             histories.narrow(|_, first| first <= until);
             histories.choose(None)?.unwrap_or_default()
         };
-        // A cluster that was lost during its first backup has only its predecessor's.
-        let own = ClusterIndex::read_of(storage, Some(&cluster), until).await?;
-        let index = own.map_or(newest, |(_, index)| index);
+        let index = match ClusterIndex::read_of(storage, Some(&cluster), until).await? {
+            Some((_, own)) => own,
+            // A cluster that was lost during its first backup has only its predecessor's, whose folder it shares.
+            None if Folder::of_default(storage, &cluster)
+                .await?
+                .clusters()
+                .contains(newest.cluster()) =>
+            {
+                newest
+            }
+            None => return Ok(None),
+        };
         let mut history = Self {
             cluster,
             index,
@@ -179,7 +192,7 @@ impl ClusterHistory {
     }
 
     async fn leave_out_departed(&mut self, storage: &Storage) -> Result<(), BackupError> {
-        let Some((_, newest)) = ClusterIndex::read(storage, u64::MAX).await? else {
+        let Some((_, newest)) = ClusterIndex::read_of(storage, Some(self.index.cluster()), u64::MAX).await? else {
             return Ok(());
         };
         let names = self.index.keyspaces.keys().filter(|name| *name != DEFAULT_KEYSPACE);

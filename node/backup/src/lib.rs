@@ -9,8 +9,8 @@
 //! KEYSPACE/full/0-REVISION-ID/users                 users and roles, with the hashes of passwords
 //! KEYSPACE/full/0-REVISION-ID/manifest.json
 //! KEYSPACE/changes/AFTER-THROUGH-ID/...             a segment: the changes after one revision, up to another
-//! KEYSPACE@UID/...                                  the same for a later tenant of the name
-//! _cluster/TIME.json                                the keyspaces of a whole cluster from then on, with their layouts
+//! KEYSPACE@UID/...                                  the same for another tenant of the name
+//! _cluster/TIME-CLUSTER.json                        the keyspaces of a whole cluster from then on, with their layouts
 //! _heartbeats/CLUSTER-SCOPE/TIME-WRITER-ID.json     until when the newest backups were current
 //! ```
 //!
@@ -19,7 +19,7 @@
 //! own full backups, and it deletes no other's. A restore loads a full backup and the segments after it, in order, whoever wrote them.
 //!
 //! Format 1 has no ids in its names and no compression, and has tenants, moves and heartbeats in records that it overwrote. One reader
-//! opens both.
+//! opens both, and indexes without a cluster in their names.
 //!
 //! Changes of users have no revision. After each segment, a backup looks whether the users have changed. If so, it writes a
 //! segment that begins and ends at the same revision, and has the users alone.
@@ -43,6 +43,7 @@ pub mod format;
 pub mod fuzz;
 pub mod heartbeats;
 pub mod history;
+pub mod lineage;
 pub mod manifest;
 mod moves;
 pub mod owners;

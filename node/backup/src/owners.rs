@@ -1,14 +1,14 @@
 //! Which tenant a folder of backups belongs to.
 //!
-//! The first tenant of a name has the folder `NAME`, and each later one `NAME@UID`. What one cluster writes into a folder is of one
+//! The first tenant of a name has the folder `NAME`, and each other one `NAME@UID`, in whichever cluster it lives. What one cluster writes into a folder is of one
 //! tenant, which the manifests name. In format 1, a record beside them does. Without a record, it is the tenant of the keyspace that was saved last.
 
-use crate::BackupError;
 use crate::catalog::date;
 use crate::history::DEFAULT_KEYSPACE;
 use crate::source::Head;
 use crate::storage::Storage;
 use crate::work::backup::is_successor;
+use crate::{BackupError, Revision};
 use althing_admin::tenants::{parse_state_id, state_id};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,6 +49,10 @@ impl<'a> Owner<'a> {
 #[derive(Clone, Debug, Default)]
 struct History {
     recorded: Option<String>,
+    /// Of the tenant's keyspace, if a manifest has it.
+    name: Option<String>,
+    /// The revision of the newest full backup.
+    newest: Revision,
     /// The keyspace id of each full backup, oldest first.
     keyspace_ids: Vec<Option<u32>>,
     /// When the oldest of them was made.
@@ -85,41 +89,43 @@ async fn recorded(storage: &Storage, folder: &str, cluster: &str) -> Result<Opti
     Ok(record.map(|record| record.uid))
 }
 
-/// The folder into which a tenant's backups of this name go. A cluster that is foreign to the location gets `name`,
-/// and its backup is refused there.
+/// The folder into which a tenant's backups of this name go. A cluster `joins` a location by a backup of all its keyspaces. One that is
+/// foreign to the location gets `name`, and its backup is refused there.
 ///
 /// # Errors
 /// If the storage refuses.
-pub async fn claim(storage: &Storage, name: &str, uid: &str, head: &Head) -> Result<String, BackupError> {
+pub async fn claim(storage: &Storage, name: &str, uid: &str, head: &Head, joins: bool) -> Result<String, BackupError> {
     let (cluster, later) = (head.cluster.as_str(), later_folder(name, uid));
     let owner = Owner::new(uid).at(cluster, head.keyspace_id.unwrap_or_default());
     let first = Folder::read(storage, name).await?;
-    let folder = if !Folder::read(storage, &later).await?.histories.is_empty() {
-        &later
+    let is_later = if !Folder::read(storage, &later).await?.histories.is_empty() {
+        true
     } else if first.histories.contains_key(cluster) {
-        if first.is_of(cluster, owner) { name } else { &later }
-    } else if first.unreadable.is_some() && !first.has_backups() {
-        return Ok(name.to_owned());
-    } else if storage
-        .list_readable(name)
-        .await?
-        .0
-        .manifests
-        .last()
-        .is_none_or(|newest| is_successor(head, newest))
-    {
-        name
-    } else if writes_here(storage, name, cluster).await? {
-        &later
+        !first.is_of(cluster, owner)
+    } else if first.home(uid).is_some() || first.unreadable.is_some() && !first.has_backups() {
+        false
     } else {
-        return Ok(name.to_owned());
+        !may_continue(storage, name, head).await? && (joins || writes_here(storage, name, cluster).await?)
     };
-    Ok(folder.to_owned())
+    Ok(if is_later { later } else { name.to_owned() })
+}
+
+/// Whether a folder is free, or has backups from which this keyspace may have been restored without their UID.
+async fn may_continue(storage: &Storage, name: &str, head: &Head) -> Result<bool, BackupError> {
+    let Some(newest) = storage.list_readable(name).await?.0.manifests.pop() else {
+        return Ok(true);
+    };
+    // `default` never keeps its UID. Nothing says from which cluster of a fleet it was restored.
+    let may_be_same = match name {
+        DEFAULT_KEYSPACE => Folder::of_later_tenants(storage, name).await?.is_empty(),
+        _ => newest.tenant().is_none(),
+    };
+    Ok(may_be_same && is_successor(head, &newest))
 }
 
 async fn writes_here(storage: &Storage, name: &str, cluster: &str) -> Result<bool, BackupError> {
     let has_cluster = |folder: &Folder| folder.since(cluster).is_some();
-    Ok(has_cluster(&Folder::read(storage, DEFAULT_KEYSPACE).await?)
+    Ok(has_cluster(&Folder::of_default(storage, cluster).await?)
         || Folder::all(storage, name).await?.iter().any(has_cluster))
 }
 
@@ -134,8 +140,9 @@ impl Folder {
         for full in fulls.manifests {
             let history = histories.entry(full.cluster.clone()).or_default();
             if let Some(tenant) = full.tenant() {
-                history.recorded = Some(tenant.uid.clone());
+                (history.recorded, history.name) = (Some(tenant.uid.clone()), Some(tenant.name.clone()));
             }
+            history.newest = full.content.through();
             history.keyspace_ids.push(full.keyspace_id);
             let times = full.marks.iter().map(|mark| mark.time);
             history.since = times.chain(history.since).min();
@@ -173,6 +180,18 @@ impl Folder {
             }
         }
         Ok(folders)
+    }
+
+    /// The folder of a cluster's `default`, or else the first one of that name.
+    pub(crate) async fn of_default(storage: &Storage, cluster: &str) -> Result<Self, BackupError> {
+        let first = Self::read(storage, DEFAULT_KEYSPACE).await?;
+        if first.histories.contains_key(cluster) {
+            return Ok(first);
+        }
+        let mut later = Self::of_later_tenants(storage, DEFAULT_KEYSPACE).await?.into_iter();
+        Ok(later
+            .find(|folder| folder.histories.contains_key(cluster))
+            .unwrap_or(first))
     }
 
     /// The folder of a name that has a full backup of this keyspace.
@@ -227,12 +246,45 @@ impl Folder {
         }
     }
 
-    /// The only folder of a name. That of `empty`, a tenant that never had a key, counts only if there is no other.
+    /// The only folder of a name, among those of a cluster if `history` names one. That of `empty`, a tenant that never had a key, counts
+    /// only if there is no other.
     ///
     /// # Errors
     /// `NoBackup` lists the tenants if there are several.
-    pub async fn only(storage: &Storage, name: &str, empty: Option<Owner<'_>>) -> Result<Self, BackupError> {
-        let mut folders = Self::all(storage, name).await?;
+    pub async fn only(
+        storage: &Storage,
+        name: &str,
+        empty: Option<Owner<'_>>,
+        history: Option<&str>,
+    ) -> Result<Self, BackupError> {
+        Self::choose(Self::all(storage, name).await?, empty, history)
+    }
+
+    /// As [`Self::only`], without the tenants that have had a successor in their last cluster.
+    ///
+    /// # Errors
+    /// As [`Self::only`].
+    pub async fn newest(
+        storage: &Storage,
+        name: &str,
+        empty: Owner<'_>,
+        history: Option<&str>,
+    ) -> Result<Self, BackupError> {
+        let all = Self::all(storage, name).await?;
+        let has_successor = |folder: &Self| {
+            let home = folder.histories.iter().max_by_key(|(_, history)| history.newest);
+            let successors = home
+                .into_iter()
+                .flat_map(|(home, _)| all.iter().map(move |other| (home, other)));
+            let mut successors = successors.filter_map(|(home, other)| other.successor_of(folder, home));
+            successors.any(|uid| uid != empty.uid)
+        };
+        let newest = Vec::from_iter(all.iter().filter(|folder| !has_successor(folder)).cloned());
+        Self::choose(if newest.is_empty() { all } else { newest }, Some(empty), history)
+    }
+
+    /// There is at least one of `folders`.
+    fn choose(mut folders: Vec<Self>, empty: Option<Owner<'_>>, history: Option<&str>) -> Result<Self, BackupError> {
         let mut fallback = folders[0].clone();
         folders.retain(|folder| folder.has_backups() || folder.unreadable.is_some());
         let is_empty = |folder: &Self| {
@@ -246,7 +298,15 @@ impl Folder {
         if let Some(position) = folders.iter().position(is_empty) {
             fallback = folders.remove(position);
         }
+        let has_history = |folder: &Self| {
+            let mut clusters = folder.histories.keys();
+            history.is_some_and(|named| clusters.any(|cluster| cluster.eq_ignore_ascii_case(named)))
+        };
+        if folders.iter().any(has_history) {
+            folders.retain(has_history);
+        }
         if folders.len() > 1 {
+            let name = name_of(&fallback.name);
             return Err(refusal(&format!("several tenants have had the name {name}"), &folders));
         }
         Ok(folders.pop().unwrap_or(fallback))
@@ -288,11 +348,43 @@ impl Folder {
             .is_some_and(|history| history.keyspace_ids.contains(&Some(id)))
     }
 
+    /// The name of the tenant whose backups a cluster has written, unless they have format 1.
+    #[must_use]
+    pub fn tenant_name(&self, cluster: &str) -> Option<&str> {
+        self.histories.get(cluster)?.name.as_deref()
+    }
+
+    /// The cluster that has saved a tenant last.
+    pub(crate) fn home(&self, uid: &str) -> Option<&str> {
+        let own = self.histories.iter();
+        let own = own.filter(|(cluster, _)| self.uid(cluster).as_deref() == Some(uid));
+        Some(own.max_by_key(|(_, history)| history.newest)?.0.as_str())
+    }
+
+    pub(crate) fn last_keyspace(&self, cluster: &str) -> Option<u32> {
+        self.histories
+            .get(cluster)?
+            .keyspace_ids
+            .iter()
+            .flatten()
+            .max()
+            .copied()
+    }
+
+    /// Its tenant in a cluster, if that came after the one of another folder. A cluster's keyspace ids only rise.
+    pub(crate) fn successor_of(&self, other: &Self, cluster: &str) -> Option<String> {
+        let is_later = other.last_keyspace(cluster)? < self.last_keyspace(cluster)?;
+        self.uid(cluster)
+            .filter(|uid| is_later && Some(uid) != other.uid(cluster).as_ref())
+    }
+
     pub(crate) fn has_backups(&self) -> bool {
         self.histories.values().any(|history| !history.keyspace_ids.is_empty())
     }
 
-    fn is_of(&self, cluster: &str, owner: Owner<'_>) -> bool {
+    /// Whether a cluster's backups here are this tenant's.
+    #[must_use]
+    pub fn is_of(&self, cluster: &str, owner: Owner<'_>) -> bool {
         let unrecorded = self.histories.get(cluster).filter(|history| history.recorded.is_none());
         let last = unrecorded.and_then(|history| history.keyspace_ids.last());
         let is_saved_last = last

@@ -8,6 +8,7 @@ mod failure;
 mod location;
 mod unreadable;
 
+pub use cloud::virtual_hosted_style;
 pub use unreadable::UnreadableBackup;
 
 use crate::BackupError;
@@ -296,6 +297,15 @@ impl Storage {
         let times = times.try_collect::<Vec<i64>>().await;
         let newest = times.map_err(|error| failed(folder, &error))?.into_iter().max();
         Ok(newest.map(|newest| u64::try_from(newest).unwrap_or(0)))
+    }
+
+    /// When an object was written, in seconds since 1970; `None` if there is none.
+    pub(crate) async fn modified(&self, path: &str) -> Result<Option<u64>, BackupError> {
+        match self.store.get_opts(&self.at(path), GetOptions::default()).await {
+            Ok(found) => Ok(u64::try_from(found.meta.last_modified.timestamp()).ok()),
+            Err(error) if is_absent(&error) => Ok(None),
+            Err(error) => Err(failed(path, &error)),
+        }
     }
 
     /// Makes the local folder of an object's keyspace, closed to other users. One that exists is closed to them too.

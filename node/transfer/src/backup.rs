@@ -6,6 +6,7 @@ mod follower;
 mod follower_status;
 mod heartbeat;
 mod queue;
+mod stop;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -64,7 +65,7 @@ pub enum BackupMode {
     Full,
     /// What has changed since the last backup.
     Changes,
-    /// All changes, until the transfer is dropped. What was not written by then is read again by the next one.
+    /// All changes, until an interruption, at which the last ones are saved.
     Continuous(BackupSchedule),
 }
 
@@ -105,7 +106,7 @@ pub async fn delete_tenant(url: &str, uid: &str) -> Result<TransferReport, Trans
     })
 }
 
-/// Carries the request out. A continuous backup ends only if it cannot begin, or its key changes.
+/// Carries the request out. A continuous backup ends only if it cannot begin, its key changes, or it is interrupted.
 pub async fn run(
     request: &BackupRequest,
     mut endpoints: Endpoints,
@@ -130,9 +131,8 @@ pub async fn run(
         frontend,
     };
     if let BackupMode::Continuous(schedule) = request.mode {
-        return Err(run
-            .continuously(&endpoints, (!is_of_all).then_some(name.as_str()), schedule)
-            .await);
+        let name = (!is_of_all).then_some(name.as_str());
+        return run.continuously(&endpoints, name, schedule).await;
     }
     if is_of_all {
         return cluster::save(&run, &endpoints).await;
@@ -146,7 +146,7 @@ pub async fn run(
     let keyspaces = [(
         id,
         SavedKeyspace {
-            name: name.clone(),
+            name: report.folder.clone().unwrap_or_default(),
             saved,
         },
     )]
@@ -237,8 +237,9 @@ impl BackupRun<'_> {
         if !source.tells_tenant().await {
             uid = endpoints.target()?.members.tenant_of(&head).await.or(uid);
         }
+        let joins = self.request.scope != BackupScope::Keyspace;
         let folder = match &uid {
-            Some(uid) => owners::claim(self.storage, name, uid, &head).await?,
+            Some(uid) => owners::claim(self.storage, name, uid, &head, joins).await?,
             None => name.to_owned(),
         };
         let tenant = match uid {

@@ -39,13 +39,18 @@ pub trait Frontend {
     fn resume_folder(&self) -> PathBuf;
 }
 
+/// As [`Frontend::interruption`].
+pub(crate) fn listen(frontend: &dyn Frontend) -> Result<LocalBoxFuture<'static, Interruption>, TransferError> {
+    let interruption = frontend.interruption();
+    interruption.map_err(|error| TransferError::new(format!("cannot handle signals: {error}")))
+}
+
 /// Runs a transfer until it ends or is interrupted.
 pub(crate) async fn run_interruptibly<T>(
     frontend: &dyn Frontend,
     transfer: impl Future<Output = Result<T, TransferError>>,
 ) -> Result<T, TransferError> {
-    let interruption = frontend.interruption();
-    let interruption = interruption.map_err(|error| TransferError::new(format!("cannot handle signals: {error}")))?;
+    let interruption = listen(frontend)?;
     tokio::select! {
         ended = transfer => ended,
         interruption = interruption => Err(interruption.into()),

@@ -2,13 +2,16 @@
 
 mod cluster;
 mod folders;
+mod identity;
 mod rollback;
+mod times;
 
-use althing_admin::tenants::{TenantList, TenantPhase};
+use althing_admin::tenants::TenantList;
 use althing_admin::transfer::TransferReport;
+use althing_backup::LoginNeed;
 use althing_backup::catalog::Point;
-use althing_backup::cluster_index::ClusterIndex;
 use althing_backup::format::Key;
+use althing_backup::lineage::Lineage;
 use althing_backup::owners::Folder;
 use althing_backup::storage::Storage;
 use althing_backup::work::restore::{Restore as Restoration, RestoreOptions, RestorePosition, Restored};
@@ -16,6 +19,7 @@ use althing_backup::work::{Clients, Report};
 use tracing::{info, warn};
 
 pub(crate) use self::cluster::history as cluster_history;
+use self::identity::LoadTarget;
 pub use self::rollback::RollbackOrder;
 use crate::destination::{self, Destination, Origin};
 use crate::endpoints::Endpoints;
@@ -50,7 +54,9 @@ pub enum RestoreScope {
     Keyspace,
     /// All keyspaces of a cluster without keys.
     Cluster,
-    /// The same, or `default` if the location has nothing else.
+    /// The same, but those whose backups lack the time stay closed. Otherwise they refuse the restore.
+    SavedKeyspaces,
+    /// As `Cluster`, or `default` if the location has nothing else.
     Unnamed,
     /// The keyspace of the endpoints, in the place of its keys.
     Rollback(RollbackOrder),
@@ -82,7 +88,7 @@ pub async fn run(
             stages,
         };
         match &request.scope {
-            RestoreScope::Cluster => cluster::restore(&run, endpoints, point).await,
+            RestoreScope::Cluster | RestoreScope::SavedKeyspaces => cluster::restore(&run, endpoints, point).await,
             RestoreScope::Rollback(order) => rollback::roll_back(&run, endpoints, point, order).await,
             RestoreScope::Keyspace => run.restore_one(endpoints).await,
             RestoreScope::Unnamed => {
@@ -126,63 +132,51 @@ impl RestoreRun<'_> {
     async fn restore_one(&self, endpoints: &Endpoints) -> Result<TransferReport, TransferError> {
         let (request, list) = (self.request, destination::tenants_for_one(endpoints).await?);
         let folder = folders::named(request, self.storage, &list, &endpoints.keyspace).await?;
-        self.restore(endpoints, &list, &folder, request.point, request.history.as_deref())
-            .await
+        let found = self.find(&list, &folder, request.point, request.history.as_deref());
+        let (found, status) = (found.await?, endpoints.target()?.status().await?);
+        let target = LoadTarget {
+            list: &list,
+            keyspace: &endpoints.keyspace,
+            recipients: identity::recipients(status.as_ref()),
+        };
+        identity::check(request, &mut Lineage::new(self.storage), target, &folder, &found.0).await?;
+        self.load(endpoints, &list, &folder, request.point, found).await
     }
 
-    /// Refuses to give a tenant the keys of an earlier one of its name, unless a person has named that. `found` is their cluster.
-    async fn check_predecessor(
+    /// The cluster whose backups have a point, and whether its keys needed a login.
+    async fn find(
         &self,
         list: &TenantList,
-        keyspace: &str,
         folder: &Folder,
-        found: &str,
-    ) -> Result<(), TransferError> {
-        // One that is closed has been declared for this restore.
-        let successor = list
-            .named(keyspace)
-            .filter(|tenant| tenant.phase != TenantPhase::Loading);
-        let former = folder.uid(found).filter(|_| self.request.tenant.is_none());
-        let pair = successor.zip(former);
-        let Some((successor, former)) = pair.filter(|(successor, former)| successor.uid != *former) else {
-            return Ok(());
+        point: Point,
+        history: Option<&str>,
+    ) -> Result<(String, LoginNeed), TransferError> {
+        let options = RestoreOptions {
+            history,
+            own_cluster: Some(list.cluster.as_str()),
+            clusters: Some(&folder.clusters()),
+            owns_prefix: self.request.owns_prefix,
+            ..RestoreOptions::default()
         };
-        let index = ClusterIndex::read_of(self.storage, Some(found), u64::MAX).await?;
-        let recorded = index.and_then(|(_, mut index)| index.purged.remove(&former));
-        let listed = list.purged.iter().find(|purged| purged.uid == former);
-        let purged_name = recorded.map(|purge| purge.name).or(listed.map(|one| one.name.clone()));
-        let was_here = folder.uid(&list.cluster).as_ref() == Some(&former);
-        let is_of_name = folders::restored_uid(folder, found, list, keyspace).is_some();
-        // A rollback's saved copy has a name of its own.
-        if purged_name.as_deref() == Some(keyspace) || is_of_name && (was_here || purged_name.is_some()) {
-            return Err(TransferError::refusal(format!(
-                "these backups are of tenant {former}, which is purged or has moved, and {keyspace} is now tenant {}; nothing was \
-                 changed\n  if the keys are not another customer's, name their tenant: --tenant {former}, or the field savedTenant",
-                successor.uid
-            )));
-        }
-        Ok(())
+        Ok(self.reader(folder, &|_| {}).find(point, options).await?)
     }
 
-    async fn restore(
+    /// Loads what [`Self::find`] has found.
+    async fn load(
         &self,
         endpoints: &Endpoints,
         list: &TenantList,
         folder: &Folder,
         point: Point,
-        history: Option<&str>,
+        (found, need): (String, LoginNeed),
     ) -> Result<TransferReport, TransferError> {
         let (request, keyspace, meter) = (self.request, &endpoints.keyspace, self.stages.frontend.meter("loading"));
-        let (reader, clusters) = (self.reader(folder, &*meter), folder.clusters());
-        let mut options = RestoreOptions {
-            history,
-            own_cluster: Some(list.cluster.as_str()),
-            clusters: Some(&clusters),
-            owns_prefix: request.owns_prefix,
+        let options = RestoreOptions {
+            history: Some(found.as_str()),
+            clusters: Some(&folder.clusters()),
+            skips_history: true,
             ..RestoreOptions::default()
         };
-        let (found, need) = reader.find(point, options).await?;
-        self.check_predecessor(list, keyspace, folder, &found).await?;
         let origin = Origin {
             description: format!(
                 "the backups {:?} in {}, keys {:?}, {point:?} of {found}",
@@ -194,7 +188,6 @@ impl RestoreRun<'_> {
             is_resumable: true,
             needs_login: destination::check_login(&endpoints.target()?, need, request.no_login_needed).await?,
         };
-        (options.history, options.skips_history) = (Some(found.as_str()), true);
         let (destination, place) = Destination::open::<RestorePosition>(endpoints, list, self.stages, origin).await?;
         if let Some(place) = &place {
             info!(
@@ -204,7 +197,7 @@ impl RestoreRun<'_> {
         }
         let reader = Restoration {
             note: &|place| destination.notes.write(place),
-            ..reader
+            ..self.reader(folder, &*meter)
         };
         let (mut restored, history) = reader.run(point, place, &*destination.stage, options).await?;
         (restored.revision, restored.clients) = destination.serve(keyspace, restored.clients).await?;

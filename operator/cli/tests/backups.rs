@@ -89,7 +89,7 @@ fn a_keyspace_is_backed_up_restored_exported_and_imported() {
 }
 
 #[test]
-fn all_keyspaces_come_back_also_after_an_interruption_and_an_empty_cluster_displaces_none() {
+fn all_keyspaces_come_back_also_after_an_interruption_and_a_copy_displaces_none() {
     let folder = tempfile::tempdir().unwrap();
     let start = |port| {
         let mut harness = Harness::new();
@@ -117,7 +117,7 @@ fn all_keyspaces_come_back_also_after_an_interruption_and_an_empty_cluster_displ
             .starts_with("3 keyspaces")
     );
     refuses(&old, "restore all --all-keyspaces", "has keys");
-    refuses(&new, "backup all --all-keyspaces", "backups of another cluster");
+    refuses(&new, "backup all --keyspace default", "backups of another cluster");
     refuses(&new, "restore one --all-keyspaces", "no backup of all keyspaces");
     refuses(
         &new,

@@ -49,12 +49,14 @@ fn failed(message: String) -> Obstacle {
 }
 
 fn spec(source: &RestoreSource, cluster: &RaftCluster, keyspace: &str) -> RaftRestoreSpec {
+    let all_keyspaces = keyspace == DEFAULT_KEYSPACE && source.saved_keyspace.is_none();
     RaftRestoreSpec {
         cluster_ref: BackupCluster {
             name: cluster.name_any(),
         },
-        keyspace: keyspace.to_owned(),
-        all_keyspaces: keyspace == DEFAULT_KEYSPACE && source.saved_keyspace.is_none(),
+        keyspace: Some(keyspace.to_owned()),
+        all_keyspaces,
+        skip_unsaved: source.skip_unsaved && all_keyspaces && source.time.is_some(),
         storage: source.storage.clone(),
         saved_keyspace: source.saved_keyspace.clone(),
         revision: None,
@@ -202,7 +204,7 @@ async fn first_loads(context: &Context, cluster: &RaftCluster) -> Result<Vec<Raf
 fn awaits(restores: &[RaftRestore], keyspace: &str) -> bool {
     restores
         .iter()
-        .any(|restore| restore.is_open() && restore.spec.keyspace == keyspace)
+        .any(|restore| restore.is_open() && restore.spec.target() == keyspace)
 }
 
 /// Whether a new cluster is to refuse clients from its first moment, because keys are due for `default`.
@@ -226,7 +228,7 @@ async fn cluster_restore(
         let ended = found.status.as_ref().and_then(|status| status.ended_at.as_ref());
         let is_own = has_owner(found.owner_references(), cluster.uid().as_deref());
         is_own
-            && found.spec.all_keyspaces
+            && found.spec.is_of_all()
             && ended.is_none_or(|ended| layout.creation_timestamp().as_ref() <= Some(ended))
     }))
 }
@@ -246,7 +248,7 @@ pub(crate) async fn pending_restores(
         Vec::new()
     };
     let cluster_declares_restore =
-        cluster.spec.restore_from.is_some() || declared.iter().any(|restore| restore.spec.all_keyspaces);
+        cluster.spec.restore_from.is_some() || declared.iter().any(|restore| restore.spec.is_of_all());
     // Otherwise there is none, and a thousand new layouts need not ask.
     let of_cluster = if cluster_declares_restore || has_closed_keyspace {
         cluster_restore(context, cluster, layout).await?
@@ -259,6 +261,7 @@ pub(crate) async fn pending_restores(
             storage: spec.storage,
             saved_keyspace: None,
             time: spec.time,
+            skip_unsaved: false,
             history: status.and_then(|status| status.history),
             no_login_needed: spec.no_login_needed,
             pod_template: spec.pod_template,

@@ -49,6 +49,8 @@ const TRIES: i32 = 4;
 const FULL_HOURS: u32 = 8760;
 /// Seconds after which a backup or restore has failed. It would take terabytes to need a day.
 const DEADLINE: i64 = 86_400;
+/// Seconds that a follower gets after SIGTERM. It ends within eight.
+const LAST_SAVE_SECONDS: i64 = 10;
 /// The annotation that tells the cluster autoscaler whether it may move a pod. Only a continuous backup goes on where it stopped.
 const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 
@@ -75,6 +77,8 @@ pub(crate) struct Details {
     /// Whether a restore saves and replaces a keyspace that serves.
     pub(crate) replaces: bool,
     pub(crate) all_keyspaces: bool,
+    /// Whether a restore names no keyspace. The program then takes all that the storage has, and refuses flags that would take a part.
+    pub(crate) is_unnamed: bool,
     pub(crate) pod_template: JobPodTemplate,
 }
 
@@ -178,8 +182,8 @@ pub(crate) fn job_of(
             }
             .into(),
         ),
-        // There is nothing to finish: what was not done is done by the next one.
-        termination_grace_period_seconds: Some(1),
+        // Only a follower has something to finish. What others have not done is done by the next one.
+        termination_grace_period_seconds: Some(if follows { LAST_SAVE_SECONDS } else { 1 }),
         security_context: Some(build::security_context(settings.member_user)),
         image_pull_secrets: build::pull_secrets(own_secrets, &settings.node_image_pull_secrets),
         containers: vec![container],
@@ -252,11 +256,11 @@ fn arguments(wanted: &Wanted, details: &Details, cluster: &RaftCluster, has_tls:
         arguments.push(format!("--endpoint={scheme}://{host}:{}", names::CLIENT_PORT));
     }
     arguments.extend(admin_flags("", cluster));
-    arguments.push(if details.all_keyspaces {
-        "--all-keyspaces".to_owned()
-    } else {
-        format!("--keyspace={}", wanted.keyspace)
-    });
+    match (details.is_unnamed, details.all_keyspaces) {
+        (true, _) => {}
+        (false, true) => arguments.push("--all-keyspaces".to_owned()),
+        (false, false) => arguments.push(format!("--keyspace={}", wanted.keyspace)),
+    }
     match wanted.work {
         Work::Follow => {
             arguments.push("--follow".to_owned());
@@ -359,7 +363,7 @@ pub(crate) fn login_variables(name: &str, secret: &str) -> [EnvVar; 3] {
     ]
 }
 
-fn plain(name: &str, value: &str) -> EnvVar {
+pub(crate) fn plain(name: &str, value: &str) -> EnvVar {
     EnvVar {
         name: name.to_owned(),
         value: Some(value.to_owned()),
@@ -533,6 +537,7 @@ mod tests {
             point: vec![],
             replaces: false,
             all_keyspaces: false,
+            is_unnamed: false,
             pod_template: JobPodTemplate::default(),
         };
         let owner = OwnerReference::default();
@@ -716,5 +721,6 @@ mod tests {
             (spec.active_deadline_seconds, pod.restart_policy.as_deref()),
             (None, Some("OnFailure"))
         );
+        assert_eq!(pod.termination_grace_period_seconds, Some(10), "for its last changes");
     }
 }

@@ -146,6 +146,7 @@ impl Run for RaftBackup {
             point: Vec::new(),
             replaces: false,
             all_keyspaces: self.spec.only_keyspace().is_none(),
+            is_unnamed: false,
             writer: Some(writer(self)),
             is_scheduled: schedule_of(self).is_some(),
             pod_template: self.spec.pod_template.clone().unwrap_or_default(),
@@ -192,7 +193,7 @@ impl Run for RaftRestore {
                 Work::Restore
             },
             cluster: self.spec.cluster_ref.name.clone(),
-            keyspace: self.spec.keyspace.clone(),
+            keyspace: self.spec.target().to_owned(),
             saved_keyspace: self.spec.saved_keyspace.clone(),
         }
     }
@@ -224,12 +225,14 @@ impl Run for RaftRestore {
             writer: None,
             is_scheduled: false,
             replaces: spec.replace.is_some(),
-            all_keyspaces: spec.all_keyspaces,
+            all_keyspaces: spec.is_of_all(),
+            is_unnamed: spec.keyspace.is_none() && !spec.all_keyspaces && replace.is_none(),
             pod_template: spec.pod_template.clone().unwrap_or_default(),
             point: flags
                 .filter_map(|(flag, value)| Some(format!("--{flag}={}", value.as_ref()?)))
                 .chain(replace.filter(|replace| replace.force).map(|_| "--force".to_owned()))
                 .chain((spec.owns_prefix && spec.prefix.is_some()).then(|| "--owns-prefix".to_owned()))
+                .chain(spec.skip_unsaved.then(|| "--skip-unsaved".to_owned()))
                 .chain(spec.no_login_needed.then(|| "--no-login-needed".to_owned()))
                 .collect(),
         }

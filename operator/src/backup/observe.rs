@@ -142,8 +142,7 @@ async fn restores(context: &Context, namespace: &str, cluster: &str) -> Result<V
 fn ahead<K: Run>(restores: &[RaftRestore], raw: &K, wanted: &Wanted) -> Option<String> {
     let own = (raw.replacement().is_some(), raw.creation_timestamp(), raw.name_any());
     let is_ahead = |other: &&RaftRestore| {
-        let overlaps =
-            other.spec.keyspace == wanted.keyspace || other.spec.all_keyspaces || raw.details().all_keyspaces;
+        let overlaps = other.spec.target() == wanted.keyspace || other.spec.is_of_all() || raw.details().all_keyspaces;
         overlaps
             && other.is_open()
             && (
@@ -161,7 +160,7 @@ fn predates_restore<K: Run>(restores: &[RaftRestore], raw: &K, cluster: &RaftClu
         // The cluster's own restore fails if one tenant does, and has filled the others.
         let has_filled = status.phase.as_deref() == Some(COMPLETE)
             || has_owner(restore.owner_references(), cluster.uid().as_deref());
-        restore.spec.all_keyspaces && has_filled && raw.creation_timestamp() < status.ended_at
+        restore.spec.is_of_all() && has_filled && raw.creation_timestamp() < status.ended_at
     })
 }
 

@@ -487,11 +487,12 @@ fn test(raw: &RaftBackupSchedule, keyspace: &str, now: Duration) -> RaftRestore 
         metadata: metadata(raw, "test", now),
         spec: RaftRestoreSpec {
             cluster_ref: cluster.unwrap_or(&spec.cluster_ref).clone(),
-            keyspace: names::test_keyspace(&raw.name_any()),
+            keyspace: Some(names::test_keyspace(&raw.name_any())),
             storage: spec.storage.clone(),
             saved_keyspace: Some(keyspace.to_owned()),
             revision: None,
             time: None,
+            skip_unsaved: false,
             history: None,
             prefix: None,
             owns_prefix: false,

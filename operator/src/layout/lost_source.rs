@@ -114,8 +114,7 @@ async fn find_restore(context: &Context, raw: &ShardLayout) -> Result<Option<Str
     let listed = listed.map_err(Error::kube("list each RaftRestore"))?.items.into_iter();
     let may_bring = |restore: &RaftRestore| {
         let spec = &restore.spec;
-        let is_saved =
-            spec.all_keyspaces || *spec.saved_keyspace.as_ref().unwrap_or(&spec.keyspace) == raw.spec.keyspace;
+        let is_saved = spec.is_of_all() || spec.saved_keyspace.as_deref().unwrap_or(spec.target()) == raw.spec.keyspace;
         let is_elsewhere = spec.cluster_ref.name != raw.cluster_name();
         is_saved && is_elsewhere && !spec.test && spec.replace.is_none() && !restore.has_ended()
     };

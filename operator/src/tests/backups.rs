@@ -25,6 +25,10 @@ pub(super) fn declare(harness: &Harness, resource: &str, kind: &str, name: &str,
     harness.foreign(resource, raw);
 }
 
+pub(super) fn of_default() -> Value {
+    json!({"keyspace": "default"})
+}
+
 /// Lets the Job end, with the program's last words.
 pub(super) fn end(harness: &Harness, job: &str, how: &str, said: &str) {
     let ended = json!({"terminated": {"exitCode": 0, "message": said}});
@@ -238,7 +242,7 @@ async fn a_schedule_leaves_copies_of_its_backups_alone() {
 async fn two_restores_of_a_keyspace_do_not_mix_their_keys() {
     let mut harness = settled(238).await;
     for name in ["first", "second"] {
-        declare(&harness, "raftrestores", "RaftRestore", name, json!({}));
+        declare(&harness, "raftrestores", "RaftRestore", name, of_default());
     }
     for _ in 0..3 {
         for name in ["second", "first"] {

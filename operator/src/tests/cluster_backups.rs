@@ -4,7 +4,7 @@ use althing_admin::KeyspaceRequest;
 use althing_crds::RaftBackup;
 use serde_json::{Value, json};
 
-use super::backups::{declare, degraded, end, keyspaces, phase, reconcile_restore, settled};
+use super::backups::{declare, degraded, end, keyspaces, of_default, phase, reconcile_restore, settled};
 use super::harness::{Harness, spec};
 
 fn change(harness: &Harness, keyspace: &str, change: impl FnOnce(&mut KeyspaceRequest)) {
@@ -32,10 +32,10 @@ async fn a_refused_restore_never_runs_also_if_an_earlier_release_left_it_waiting
     assert!(degraded(&harness, "raftrestores", "all").contains("keyspace default has keys"));
     // The members refuse this quota.
     change(&harness, "default", |request| request.quota_bytes = Some(13));
-    declare(&harness, "raftrestores", "RaftRestore", "one", json!({}));
+    declare(&harness, "raftrestores", "RaftRestore", "one", of_default());
     reconcile_restore(&mut harness, "one", 1).await;
     change(&harness, "default", |request| request.quota_bytes = None);
-    declare(&harness, "raftrestores", "RaftRestore", "old", json!({}));
+    declare(&harness, "raftrestores", "RaftRestore", "old", of_default());
     harness.edit("raftrestores", "old", |old| {
         old["status"] = json!({"phase": "Waiting", "conditions": [{
             "type": "Ready", "status": "False", "reason": "Refused", "message": "it has keys",
@@ -46,9 +46,25 @@ async fn a_refused_restore_never_runs_also_if_an_earlier_release_left_it_waiting
         reconcile_restore(&mut harness, name, 3).await;
         assert_eq!(phase(&harness, "raftrestores", name), "Failed", "{name}");
     }
-    declare(&harness, "raftrestores", "RaftRestore", "right", json!({}));
+    declare(&harness, "raftrestores", "RaftRestore", "right", of_default());
     reconcile_restore(&mut harness, "right", 2).await;
     assert_eq!(harness.names("jobs"), ["right-restore"]);
+}
+
+#[tokio::test]
+async fn a_restore_that_names_no_keyspace_is_of_all_and_its_job_names_none() {
+    let mut harness = settled(185).await;
+    declare(&harness, "raftrestores", "RaftRestore", "used", json!({}));
+    reconcile_restore(&mut harness, "used", 1).await;
+    assert!(degraded(&harness, "raftrestores", "used").contains("keyspace default has keys"));
+    change(&harness, "default", |request| request.loading = true);
+    declare(&harness, "raftrestores", "RaftRestore", "new", json!({}));
+    reconcile_restore(&mut harness, "new", 1).await;
+    let flags = harness.object("jobs", "new-restore")["spec"]["template"]["spec"]["containers"][0]["args"].to_string();
+    assert!(flags.contains("restore") && !flags.contains("keyspace"), "{flags}");
+    harness.declare("blue", 0, json!({"keyspace": "blue"}));
+    harness.reconcile_layout("blue").await.unwrap();
+    assert_eq!(keyspaces(&harness), ["default"], "no tenant is created empty");
 }
 
 #[tokio::test]
@@ -57,7 +73,7 @@ async fn orders_and_their_jobs_end_with_their_cluster() {
     declare(&harness, "raftbackups", "RaftBackup", "now", json!({}));
     harness.reconcile_run::<RaftBackup>("raftbackups", "now").await.unwrap();
     for name in ["running", "waiting"] {
-        declare(&harness, "raftrestores", "RaftRestore", name, json!({}));
+        declare(&harness, "raftrestores", "RaftRestore", name, of_default());
         reconcile_restore(&mut harness, name, 2).await;
     }
     declare(

@@ -56,10 +56,29 @@ async fn a_writer_thins_and_expires_only_its_own_heartbeats() {
     assert_eq!(times().await, [5, 20, 1_310]);
     own.expire("a", 1_000).await.unwrap();
     assert_eq!(times().await, [5, 1_310]);
-    assert_eq!(
-        Surroundings::read(&storage, "a", 700).await.unwrap().nearest,
-        [5, 1_310]
-    );
+    let sides = ConfirmedTimes::around(&storage, "a", 700).await.unwrap();
+    for (mut side, nearest) in sides.into_iter().zip([5, 1_310]) {
+        assert_eq!(side.find(&storage, |_, _| true).await, Ok(Some(nearest)));
+    }
+}
+
+#[tokio::test]
+async fn a_move_within_a_fleet_is_no_conflict() {
+    let ((_directory, storage), writer) = (folder(), Writer::new(None, None));
+    // Cluster a has saved blue until 110. Cluster b does from 120 on.
+    for (cluster, now, blue) in [
+        ("a", 100, Some(100)),
+        ("b", 105, None),
+        ("a", 110, Some(110)),
+        ("b", 120, Some(120)),
+        ("a", 125, Some(110)),
+        ("b", 130, Some(130)),
+    ] {
+        let mut keyspaces = saved(1, &format!("default@{cluster}"), 1, now);
+        keyspaces.extend(blue.into_iter().flat_map(|time| saved(2, "blue", 1, time)));
+        let mut heartbeats = HeartbeatWriter::new(&storage, &writer, None);
+        assert_eq!(heartbeats.write(cluster, keyspaces, now, None).await, Ok(None), "{now}");
+    }
 }
 
 #[test]

@@ -5,6 +5,7 @@ mod retry;
 mod transport;
 mod variables;
 
+pub use addressing::virtual_hosted_style;
 pub(super) use retry::{RetryPolicy, causes};
 pub(super) use variables::Variables;
 

@@ -7,11 +7,11 @@ mod succession;
 mod turns;
 mod unreadable;
 
-pub use follower::Rhythm;
+pub use follower::{FollowerPosition, Rhythm};
 pub(crate) use succession::is_successor;
 pub use turns::FullBackupTurns;
 
-use self::segment::End;
+use self::segment::{End, Segment};
 use self::succession::{check_order, check_successor, is_saved_last};
 use super::{Leases, Progress, Report};
 use crate::catalog::{self, RestorePlan, made};
@@ -19,9 +19,11 @@ use crate::format::{Key, Seal, decode_users, encode_object, encode_users};
 use crate::manifest::{Content, Encryption, Format, MANIFEST, Manifest, Mark, Origin, Tenant, Writer};
 use crate::source::{ChangeStream, Head};
 use crate::storage::{Storage, UnreadableBackup};
-use crate::{BackupError, LoadBatch, LoginNeed, OBJECT_BYTES, RENEWAL_SECONDS, Revision, Source, Users, moves};
+use crate::{
+    BackupError, LeaseId, LoadBatch, LoginNeed, OBJECT_BYTES, RENEWAL_SECONDS, Revision, Source, Users, moves,
+};
 use ring::rand::{SecureRandom, SystemRandom};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::time::Instant;
 
@@ -114,7 +116,7 @@ impl Backups<'_> {
     }
 
     /// Writes all keys as they are now. If nothing has changed since the last time, the writer's backup of that time is the
-    /// answer, unless it is a day old, has another key or is damaged.
+    /// answer, unless it is a day old, has another key or other leases, or is damaged.
     ///
     /// # Errors
     /// If the keyspace cannot be read or is replaced meanwhile, the storage cannot be written, or it has the backups of
@@ -211,19 +213,18 @@ impl Backups<'_> {
         stream.hurry();
         let saved = self.saved_users(stored).await;
         while after < head.revision {
-            let end = End::Revision(head.revision);
-            let segment = self.gather(&mut *stream, after, end, head.revision).await;
-            let segment = match segment {
+            let (end, mut segment) = (End::Revision(head.revision), Segment::after(after));
+            match self.gather(&mut *stream, &mut segment, end, head.revision).await {
                 Err(BackupError::Compacted { .. }) => {
                     return Ok(self.full(stored).await?.content.through());
                 }
-                segment => segment?,
-            };
+                gathered => gathered?,
+            }
             let is_last = segment.through >= head.revision;
             let present = self.present_users(saved.as_ref()).await?;
             self.check_source(head, after).await?;
             if let Some(written) = self
-                .write_segment(head, after, segment, saved.as_ref(), present.as_ref())
+                .write_segment(head, &segment, saved.as_ref(), present.as_ref())
                 .await?
             {
                 after = written.content.through();
@@ -380,7 +381,9 @@ impl Backups<'_> {
         check_order(&stored.own, head)?;
         self.check_key(stored)?;
         let content = manifest.content;
-        if let Some(other) = stored.others.iter().find(|other| other.content == content) {
+        // Manifests that name their tenants tell the two apart.
+        let is_alike = |other: &&Manifest| other.content == content && self.tenant.and(other.tenant()).is_none();
+        if let Some(other) = stored.others.iter().find(is_alike) {
             return Err(BackupError::Occupied {
                 object: other.folder(),
                 why: "another cluster's backup is there already; use another name or another place".to_owned(),
@@ -388,9 +391,12 @@ impl Backups<'_> {
         }
         let newest = catalog::newest_full(stored.of(self.writer));
         let same = newest.filter(|own| own.content == content && own.encryption == self.encryption());
+        // Leases come and go without a revision.
+        let live = self.source.leases().await?;
+        let times = BTreeMap::from_iter(live.iter().map(|row| (row.lease, row.ttl)));
         if let Some(same) = same.cloned()
             && !self.is_full_due(stored, RENEWAL_SECONDS).await?
-            && self.verify(&same).await.is_ok()
+            && self.verify(&same).await.is_ok_and(|saved| saved == times)
         {
             let saved = self.saved_users(stored).await;
             let present = self.present_users(saved.as_ref()).await?;
@@ -406,7 +412,7 @@ impl Backups<'_> {
         };
         let mut leases = Leases::default();
         let mut batch = LoadBatch {
-            leases: leases.new_ones(self.source.leases().await?),
+            leases: leases.new_ones(live),
             changes: Vec::new(),
         };
         let (mut last, mut more) = (None, true);
@@ -435,17 +441,19 @@ impl Backups<'_> {
         Ok(manifest.clone())
     }
 
-    /// Reads all objects of a backup, as a restore would. Retention deletes older backups in favour of this one.
-    async fn verify(&self, backup: &Manifest) -> Result<(), BackupError> {
+    /// Reads all objects of a backup, as a restore would. Retention deletes older backups in favour of this one. Returns the times of its leases.
+    async fn verify(&self, backup: &Manifest) -> Result<BTreeMap<LeaseId, i64>, BackupError> {
+        let mut times = BTreeMap::new();
         for object in &backup.objects {
-            self.read(backup, object).await?;
+            let leases = self.read(backup, object).await?.leases;
+            times.extend(leases.iter().map(|row| (row.lease, row.ttl)));
         }
         if let Some(record) = &backup.users {
             let folder = backup.folder();
             let bytes = self.storage.read(&format!("{folder}/{}", record.name)).await?;
             decode_users(&folder, record, bytes, self.keys())?;
         }
-        Ok(())
+        Ok(times)
     }
 
     /// Reads the users that the writer has saved last; `None` if it has none that can be read. Then they are to be saved again.

@@ -11,7 +11,7 @@ use self::leases::CopiedLeases;
 use super::compare::Compared;
 use super::fingerprint::SourceFingerprint;
 use super::survivors::Survivors;
-use super::{BEHIND_MAX, Clients, Leases, Progress, Report, load, load_users, newer};
+use super::{BEHIND_MAX, Clients, Progress, Report, load, load_users, newer};
 use crate::source::snapshot::Snapshot;
 use crate::source::{ChangeStream, Changes, ENDED_TTL};
 use crate::target::stage::Stage;
@@ -134,10 +134,10 @@ impl<'a> Import<'a> {
         note: Note<'a>,
     ) -> Result<Self, BackupError> {
         let head = source.head().await?;
-        let mut earlier = Leases::default();
+        let mut earlier = BTreeSet::new();
         if source.is_shared() && place.is_some() {
             // Those of the keys that the interrupted run has loaded.
-            earlier.add(&source.leases().await?);
+            earlier.extend(source.leases().await?.iter().map(|row| row.lease));
         }
         let place = place.unwrap_or_else(|| ImportPosition {
             cluster: head.cluster.clone(),
@@ -161,7 +161,7 @@ impl<'a> Import<'a> {
             note,
             place,
             changes,
-            leases: CopiedLeases::new(source.is_shared(), earlier.0),
+            leases: CopiedLeases::new(source.is_shared(), earlier),
             is_resumable: true,
             value_bytes_max: u64::MAX,
             progress: Progress::default(),

@@ -61,11 +61,6 @@ impl Leases {
         leases.into_iter().filter(|row| self.0.insert(row.lease)).collect()
     }
 
-    /// Notes leases that are in another batch.
-    fn add(&mut self, leases: &[LeaseRow]) {
-        self.0.extend(leases.iter().map(|row| row.lease));
-    }
-
     /// A batch of keys, with the leases that have ended since the others were asked for.
     fn batch(&mut self, rows: Vec<Row>) -> LoadBatch {
         let mut leases = Vec::new();

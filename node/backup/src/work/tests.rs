@@ -31,6 +31,7 @@ mod damaged_backups;
 mod departed_tenants;
 mod end_state;
 mod ended_leases;
+mod fleet;
 mod histories;
 mod merged_segments;
 mod saved_users;
@@ -94,7 +95,9 @@ async fn save_changes(backups: &Backups<'_>) -> Result<Revision, BackupError> {
 }
 
 async fn follow(backups: &Backups<'_>, rhythm: Rhythm) -> Result<(), BackupError> {
-    backups.follow(&Default::default(), rhythm, &|_| {}, &|_| {}).await
+    backups
+        .follow(&mut None, &Default::default(), rhythm, &|_| {}, &|_| {})
+        .await
 }
 
 impl Restore<'_> {
@@ -125,10 +128,14 @@ struct History {
     busy: u32,
     users: Users,
     hides_users: bool,
+    /// Leases beside [`LEASE`], which have no keys.
+    keyless: Vec<i64>,
     /// Whether watches find that the lease has ended.
     is_revoked: bool,
     /// Watches are told of no later changes; `None`: of all.
     told: Option<i64>,
+    /// The last revision that a watch has got.
+    sent: i64,
     /// Tells clusters apart.
     cluster: u64,
     /// The id of a cluster that takes the address when the users are read next.
@@ -214,10 +221,8 @@ impl Source for Etcd {
     }
 
     async fn leases(&self) -> Result<Vec<LeaseRow>, BackupError> {
-        Ok(vec![LeaseRow {
-            lease: LeaseId(LEASE),
-            ttl: 60,
-        }])
+        let ids = [LEASE].into_iter().chain(self.0.lock().keyless.clone()).map(LeaseId);
+        Ok(ids.map(|lease| LeaseRow { lease, ttl: 60 }).collect())
     }
 
     async fn page(&self, at: Revision, after: Option<&Bytes>) -> Result<Page, BackupError> {
@@ -273,7 +278,7 @@ struct Watch {
 impl ChangeStream for Watch {
     async fn next(&mut self) -> Result<Changes, BackupError> {
         tokio::task::yield_now().await;
-        let history = self.etcd.0.lock();
+        let mut history = self.etcd.0.lock();
         let told = Revision(history.told.unwrap_or(i64::MAX));
         let mut changes = history.changes.iter();
         let next = changes.find(|change| change.revision() > self.through && change.revision() <= told);
@@ -286,11 +291,10 @@ impl ChangeStream for Watch {
                 ttl: if history.is_revoked { ENDED_TTL } else { 60 },
             });
         }
+        let changes = next.cloned().into_iter().collect();
+        history.sent = self.through.0;
         Ok(Changes {
-            batch: LoadBatch {
-                leases,
-                changes: next.cloned().into_iter().collect(),
-            },
+            batch: LoadBatch { leases, changes },
             through: self.through,
         })
     }
@@ -506,6 +510,19 @@ async fn a_backup_and_the_changes_after_it_restore_each_revision() {
         let mut expected = etcd.at(restored.through);
         expected.retain(|key, _| key.starts_with(prefix.as_bytes()));
         assert_eq!(target.rows(), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_full_backup_at_an_unchanged_revision_has_the_leases_of_its_time() {
+    let (etcd, storage) = (Etcd::new(3), in_memory(""));
+    for (keyless, fulls) in [(vec![], 1), (vec![8], 2), (vec![8], 2), (vec![], 3)] {
+        etcd.change(|history| history.keyless.clone_from(&keyless));
+        save_all(&backups(&etcd, &storage)).await.unwrap();
+        assert_eq!(storage.manifests("orders").await.unwrap().len(), fulls);
+        let (restore, target) = (reader(&storage, "orders"), Loaded::default());
+        restore.plainly(Point::Latest, None, &target).await.unwrap();
+        assert_eq!(target.leases.lock().contains_key(&LeaseId(8)), !keyless.is_empty());
     }
 }
 

@@ -79,7 +79,7 @@ pub async fn check(
         let name = name.unwrap_or(DEFAULT_KEYSPACE);
         let folder = match tenant {
             Some(uid) => Folder::of(storage, name, Owner::new(uid)).await?,
-            None => Folder::only(storage, name, None).await?,
+            None => Folder::only(storage, name, None, history).await?,
         };
         return read(folder, history).await;
     }

@@ -15,14 +15,14 @@ use althing_backup::manifest::Mark;
 use althing_backup::source::Source;
 use althing_backup::target::admin::AdminTarget;
 use futures::StreamExt;
-use futures::future::{AbortHandle, abortable};
 use futures::stream::FuturesUnordered;
 use tracing::{info, warn};
 
-use super::follower::note_fault;
+use super::follower::{FollowerRun, note_fault};
 use super::follower_status::FollowerStatus;
 use super::queue::{SaveQueue, Timeouts};
-use super::{BackupRun, BackupSchedule, BackupScope, now, total};
+use super::stop::{StopSender, StopSignal};
+use super::{BackupRun, BackupScope, now, total};
 use crate::endpoints::Endpoints;
 use crate::error::TransferError;
 
@@ -43,7 +43,7 @@ pub(crate) fn needs_backup(tenant: &TenantInfo) -> bool {
         )
 }
 
-/// The tenants that belong into a backup. `default` is first: its backup shows that the location is this cluster's.
+/// The tenants that belong into a backup. `default` is first.
 async fn present(cluster: &AdminTarget) -> Result<TenantList, TransferError> {
     let mut list = cluster.tenants().await?;
     list.tenants.retain(needs_backup);
@@ -85,8 +85,8 @@ async fn with_layouts(cluster: &AdminTarget) -> Result<(TenantList, Vec<Keyspace
     ))
 }
 
-/// Writes the index if it has changed or is a day old, and returns it with its time. It waits for a backup of `default`, which shows that the
-/// location is this cluster's: otherwise an empty cluster would displace a good index. It also names the tenants whose backups have failed, so that
+/// Writes the index if it has changed or is old, and returns it with its time. It waits for a backup of `default`, by which a restore
+/// finds the cluster. It also names the tenants whose backups have failed, so that
 /// no check or restore succeeds without them.
 async fn write_index(
     run: &BackupRun<'_>,
@@ -94,7 +94,7 @@ async fn write_index(
     [saved_uids, failed_uids]: &[BTreeSet<String>; 2],
 ) -> Result<Option<(u64, ClusterIndex)>, TransferError> {
     let storage = run.storage;
-    let before = ClusterIndex::read(storage, u64::MAX).await?;
+    let own = ClusterIndex::read_of(storage, Some(&cluster.tenants().await?.cluster), u64::MAX).await?;
     // After the index: a follower may have added a keyspace to it meanwhile.
     let (list, layouts) = with_layouts(cluster).await?;
     let is_saved = |uid: &str| saved_uids.contains(uid);
@@ -104,6 +104,11 @@ async fn write_index(
     {
         return Ok(None);
     }
+    // A cluster's first one follows that of the cluster that it may be restored from.
+    let before = match &own {
+        Some(own) => Some(own.clone()),
+        None => ClusterIndex::read(storage, u64::MAX).await?,
+    };
     // Later than the one before, whatever the clocks say.
     let since = before.as_ref().map_or(0, |(time, _)| time.saturating_add(1)).max(now());
     let indexed = list.tenants.iter().zip(layouts).map(|(tenant, layout)| {
@@ -119,7 +124,6 @@ async fn write_index(
     let old = before.as_ref().map(|(_, index)| index);
     let is_due = |uid: &str| is_saved(uid) || failed_uids.contains(uid);
     let mut index = ClusterIndex::of_tenants(old, &list, indexed.collect(), is_due);
-    let own = ClusterIndex::read_of(storage, Some(&list.cluster), u64::MAX).await?;
     // With the tenants that can be brought back.
     let purges = (
         own.map(|(_, own)| own.purged).unwrap_or_default(),
@@ -129,7 +133,7 @@ async fn write_index(
     index.purged = departed::sweep(storage, &run.request.writer, purges, now(), &warn).await?;
     if let Some((written, old)) = &before
         && *old == index
-        && !ClusterIndex::is_old(storage, *written, now()).await?
+        && !old.is_old(storage, *written, now()).await?
     {
         return Ok(before);
     }
@@ -201,13 +205,16 @@ pub(super) async fn save(run: &BackupRun<'_>, endpoints: &Endpoints) -> Result<T
             time: until,
             revision: backup.head.revision.0,
         };
-        let name = backup.report.name.clone().unwrap_or_default();
+        let name = backup.report.folder.clone().unwrap_or_default();
         (*id, SavedKeyspace { name, saved })
     });
     // One that has failed may have older backups.
     let oldest = saved.values().filter_map(|backup| backup.report.from).min();
     let oldest = oldest.filter(|_| failures.is_empty());
     let ended = run.end_run(&list.cluster, None, keyspaces.collect(), oldest).await;
+    if ended.is_none() && report.until.take().is_some() {
+        failures.push("the heartbeat is not written, so the end of this run cannot be restored by its time".to_owned());
+    }
     report.conflict = ended.flatten();
     if !failures.is_empty() {
         let why = format!(
@@ -220,20 +227,15 @@ pub(super) async fn save(run: &BackupRun<'_>, endpoints: &Endpoints) -> Result<T
     Ok(report)
 }
 
-async fn follow_keyspace(
-    run: &BackupRun<'_>,
-    endpoints: Endpoints,
-    id: u32,
-    schedule: BackupSchedule,
-    status: &FollowerStatus,
-) {
-    let name = &endpoints.keyspace;
+/// Follows one keyspace until `left` comes.
+async fn follow_keyspace(follower: &FollowerRun<'_>, endpoints: Endpoints, id: u32, left: StopSignal) {
+    let (name, status) = (&endpoints.keyspace, follower.status);
     let mut has_failed = false;
-    loop {
+    while !left.has_come() {
         let clear_failure = async {
             loop {
                 let had_started = status.state().saved.contains_key(&id);
-                tokio::time::sleep(schedule.every.saturating_mul(STABLE_SEGMENTS)).await;
+                tokio::time::sleep(follower.schedule.every.saturating_mul(STABLE_SEGMENTS)).await;
                 if had_started {
                     status.state().failures.remove(&id);
                     has_failed = false;
@@ -242,70 +244,56 @@ async fn follow_keyspace(
         };
         // Only the list ends this loop: a member that lags may show an earlier keyspace as this one's successor.
         let ended = tokio::select! {
-            ended = run.follow(&endpoints, name, Some(id), schedule, status) => ended,
+            ended = follower.follow(&endpoints, name, Some(id), &left) => ended,
             never = clear_failure => never,
         };
+        status.state().end(|other| other == id);
         if let Err(error) = ended {
             let failure = format!("keyspace {name}: {error}");
             warn!("{failure}");
-            status.state().saved.remove(&id);
             // A single failure is normal, as when a tenant enables authentication.
             if std::mem::replace(&mut has_failed, true) {
                 status.state().failures.insert(id, failure);
             }
         }
-        tokio::time::sleep(LIST_INTERVAL).await;
+        left.unless(tokio::time::sleep(LIST_INTERVAL)).await;
     }
 }
 
-/// Follows all keyspaces, also those that come later.
-pub(super) async fn follow(
-    run: &BackupRun<'_>,
-    endpoints: &Endpoints,
-    schedule: BackupSchedule,
-    status: &FollowerStatus,
-) -> Result<(), TransferError> {
+/// Follows all keyspaces, also those that come later, until it is stopped.
+pub(super) async fn follow(follower: &FollowerRun<'_>, endpoints: &Endpoints) -> Result<(), TransferError> {
+    let FollowerRun { run, status, stop, .. } = *follower;
     let cluster = endpoints.target()?;
     let mut followers = FuturesUnordered::new();
-    let mut handles = BTreeMap::<u32, AbortHandle>::new();
-    let mut tenants = present(&cluster).await?.tenants;
-    let mut indexed = None;
+    let mut senders = BTreeMap::<u32, StopSender>::new();
+    let Some(list) = stop.unless(present(&cluster)).await else {
+        return Ok(());
+    };
+    let (mut tenants, mut indexed) = (list?.tenants, None);
     loop {
         tenants.retain(|tenant| tenant.phase != TenantPhase::Loading);
         let ids = BTreeSet::from_iter(tenants.iter().map(|tenant| tenant.keyspace_id));
-        handles.retain(|id, handle| {
-            if !ids.contains(id) {
-                handle.abort();
-            }
-            ids.contains(id)
-        });
+        senders.retain(|id, _| ids.contains(id));
         status.state().retain(|id| ids.contains(&id));
         for TenantInfo { keyspace_id, name, .. } in &tenants {
-            handles.entry(*keyspace_id).or_insert_with(|| {
-                let (follower, handle) = abortable(follow_keyspace(
-                    run,
+            senders.entry(*keyspace_id).or_insert_with(|| {
+                let (sender, left) = StopSignal::new();
+                followers.push(follow_keyspace(
+                    follower,
                     endpoints.of_keyspace(name),
                     *keyspace_id,
-                    schedule,
-                    status,
+                    left,
                 ));
-                followers.push(follower);
-                handle
+                sender
             });
         }
         let list = async {
             tokio::time::sleep(LIST_INTERVAL).await;
             let (listed, layouts) = with_layouts(&cluster).await?;
-            let uids_of = |is_meant: &dyn Fn(u32) -> bool| {
-                let meant = listed.tenants.iter().filter(|tenant| is_meant(tenant.keyspace_id));
-                BTreeSet::from_iter(meant.map(|tenant| tenant.uid.clone()))
-            };
-            let uids = [
-                uids_of(&|id| status.state().saved.contains_key(&id)),
-                uids_of(&|id| status.state().failures.contains_key(&id)),
-            ];
+            let saved = BTreeSet::from_iter(status.state().saved.keys().copied());
+            let uids = uids(status, &saved, &listed);
             let changes = (listed.tenants.clone(), listed.orders, listed.purged, layouts);
-            let state = Some((changes, uids.clone(), now() / INDEX_LOOK_SECONDS));
+            let state = Some((changes, uids.clone(), now() / INDEX_LOOK_SECONDS, run.turns.ended()));
             // Requests to the storage cost money.
             if state != indexed {
                 // New tenants are followed even so.
@@ -318,16 +306,34 @@ pub(super) async fn follow(
             status.state().fault = None;
             Ok::<_, TransferError>(listed.tenants)
         };
-        let mut list = std::pin::pin!(list);
+        let mut list = std::pin::pin!(stop.unless(list));
         let listed = loop {
             tokio::select! {
                 listed = &mut list => break listed,
-                Some(_) = followers.next() => {}
+                Some(()) = followers.next() => {}
             }
         };
         match listed {
-            Ok(listed) => tenants = listed,
-            Err(error) => note_fault(status, &error),
+            Some(Ok(listed)) => tenants = listed,
+            Some(Err(error)) => note_fault(status, &error),
+            None => break,
         }
     }
+    drop(senders);
+    // The last look at the list may be before a tenant's first backup, or a purge.
+    let saved = BTreeSet::from_iter(status.state().saved.keys().copied());
+    let index = async {
+        let uids = uids(status, &saved, &present(&cluster).await?);
+        write_index(run, &cluster, &uids).await
+    };
+    futures::join!(followers.count(), index).1.map(drop)
+}
+
+/// The tenants that are `saved`, and those whose backups fail.
+fn uids(status: &FollowerStatus, saved: &BTreeSet<u32>, list: &TenantList) -> [BTreeSet<String>; 2] {
+    let failed = BTreeSet::from_iter(status.state().failures.keys().copied());
+    [saved, &failed].map(|ids| {
+        let meant = list.tenants.iter().filter(|tenant| ids.contains(&tenant.keyspace_id));
+        meant.map(|tenant| tenant.uid.clone()).collect()
+    })
 }

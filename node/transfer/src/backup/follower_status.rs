@@ -1,6 +1,6 @@
 //! How far a continuous backup is, served over HTTP. The operator writes it into the status: a follower has no last words.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
@@ -18,6 +18,8 @@ use crate::error::TransferError;
 pub(super) struct FollowerState {
     /// The newest saved point of each that is being followed.
     pub(super) saved: BTreeMap<u32, SavedKeyspace>,
+    /// The same for those whose followers have ended, until a heartbeat has it.
+    pub(super) ended: BTreeMap<u32, SavedKeyspace>,
     /// Up to when each can be restored. An idle one gets further only by a heartbeat.
     pub(super) until: BTreeMap<u32, u64>,
     /// When its oldest backup was made.
@@ -30,6 +32,8 @@ pub(super) struct FollowerState {
     pub(super) fault: Option<(u64, String)>,
     /// Whether any keyspace has been saved.
     pub(super) has_begun: bool,
+    /// Those whose last changes are saved, after an interruption.
+    pub(super) finished: BTreeSet<u32>,
     /// Another cluster writes to the location too.
     pub(super) conflict: Option<String>,
 }
@@ -51,8 +55,27 @@ impl FollowerState {
         *until = time.max(*until);
     }
 
+    /// Those that are being saved, or should be.
+    pub(super) fn followed(&self) -> BTreeSet<u32> {
+        self.saved.keys().chain(self.failures.keys()).copied().collect()
+    }
+
+    /// Notes that these keyspaces are not being followed.
+    pub(super) fn end(&mut self, has_ended: impl Fn(u32) -> bool) {
+        for (id, last) in self.saved.extract_if(.., |id, _| has_ended(*id)) {
+            // A follower that has begun again knows less than the one before.
+            if self
+                .ended
+                .get(&id)
+                .is_none_or(|known| known.saved.time <= last.saved.time)
+            {
+                self.ended.insert(id, last);
+            }
+        }
+    }
+
     pub(super) fn retain(&mut self, stays: impl Fn(u32) -> bool) {
-        self.saved.retain(|id, _| stays(*id));
+        self.end(|id| !stays(id));
         self.until.retain(|id, _| stays(*id));
         self.from.retain(|id, _| stays(*id));
         self.failures.retain(|id, _| stays(*id));
@@ -86,7 +109,7 @@ impl FollowerStatus {
             keyspace_ids: state.saved.keys().copied().collect(),
             failure: fault.or(state.failures.values().next()).cloned(),
             conflict: state.conflict.clone(),
-            until: healthy.filter_map(|id| state.until.get(id)).max().copied(),
+            until: healthy.filter_map(|id| state.until.get(id)).min().copied(),
             revision: newest.filter(|_| !all_keyspaces).map(|mark| mark.revision),
             keyspaces: state.until.keys().chain(state.failures.keys()).map(keyspace).collect(),
             ..TransferReport::default()
@@ -135,5 +158,8 @@ mod tests {
         let keyspaces = &status.report(true).to_json()["keyspaces"];
         assert_eq!(keyspaces["1"], json!({"from": null, "until": 110, "failure": null}));
         assert_eq!(keyspaces["2"]["failure"], "broken");
+        let (name, saved) = ("busy".to_owned(), Mark { time: 150, revision: 9 });
+        status.state().save(3, SavedKeyspace { name, saved });
+        assert_eq!(status.report(true).to_json()["until"], 110, "of all keyspaces");
     }
 }

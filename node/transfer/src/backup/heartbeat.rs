@@ -1,7 +1,6 @@
 //! Tells the location until when its backups were current, and the user that another cluster writes there too.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use althing_backup::BackupError;
@@ -9,6 +8,7 @@ use althing_backup::heartbeats::{HeartbeatPace, HeartbeatWriter, SavedKeyspace};
 use tracing::warn;
 
 use super::follower_status::FollowerStatus;
+use super::stop::StopSignal;
 use super::{BackupRun, now};
 
 /// Seconds between two times at which a continuous backup deletes its old heartbeats.
@@ -44,28 +44,45 @@ impl BackupRun<'_> {
         Some(conflict)
     }
 
-    /// A cluster whose backups are refused writes none.
+    /// Writes heartbeats, and a last one when `stop` comes. A cluster whose backups are refused writes none.
     pub(super) async fn beat_regularly(
         &self,
         status: &FollowerStatus,
         name: Option<&str>,
         every: Duration,
-    ) -> Infallible {
+        stop: &StopSignal,
+    ) {
         let mut heartbeats = HeartbeatWriter::new(self.storage, &self.request.writer, name);
-        let (mut pace, mut expired) = (HeartbeatPace::default(), 0);
-        loop {
-            tokio::time::sleep(every).await;
-            let cluster = status.state().cluster.clone();
-            let (saved, now) = (status.state().saved.clone(), now());
-            if let Some(next) = pace.due(&saved, now, every.as_secs())
-                && let Some(conflict) = told(heartbeats.write(&cluster, saved.clone(), now, Some(next)).await)
+        let (mut pace, mut expired, mut is_last) = (HeartbeatPace::default(), 0, false);
+        while !is_last {
+            is_last = stop.unless(tokio::time::sleep(every)).await.is_none();
+            let (cluster, saved, ended, now) = {
+                let state = status.state();
+                (state.cluster.clone(), state.saved.clone(), state.ended.clone(), now())
+            };
+            let paced = if saved.is_empty() { &ended } else { &saved };
+            let next = match is_last {
+                true => (!paced.is_empty()).then_some(now),
+                false => pace.due(paced, now, every.as_secs()),
+            };
+            let keyspaces = BTreeMap::from_iter(saved.clone().into_iter().chain(ended.clone()));
+            if next.is_some()
+                && let Some(conflict) = told(heartbeats.write(&cluster, keyspaces.clone(), now, next).await)
             {
-                pace.note(&saved, now);
-                status.state().conflict = conflict;
-                for (id, keyspace) in &saved {
-                    status.state().extend(*id, keyspace.saved.time);
+                pace.note(paced, now);
+                // The next follower's segments do not say until when nothing had changed before them.
+                if !ended.is_empty() {
+                    heartbeats.keep_last();
                 }
-                let oldest = status.state().from.values().min().copied();
+                let oldest = {
+                    let mut state = status.state();
+                    state.conflict = conflict;
+                    state.ended.retain(|id, last| ended.get(id) != Some(last));
+                    for id in saved.keys() {
+                        state.extend(*id, keyspaces[id].saved.time);
+                    }
+                    state.from.values().min().copied().filter(|_| !is_last)
+                };
                 if let Some(oldest) = oldest.filter(|_| now.abs_diff(expired) >= EXPIRY_INTERVAL_SECONDS) {
                     expire(&heartbeats, &cluster, oldest).await;
                     expired = now;

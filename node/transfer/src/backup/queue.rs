@@ -34,7 +34,7 @@ pub(super) struct SaveQueue<Connect, Save> {
 }
 
 impl<Connect, Save> SaveQueue<Connect, Save> {
-    /// The outcome of each tenant. The first is `default`: a location may accept others only after it.
+    /// The outcome of each tenant. The first is `default`, without which no index is written.
     pub(super) async fn run<T, C, S>(&self, tenants: &[T]) -> Vec<Result<S, TransferError>>
     where
         Connect: AsyncFn(&T) -> Result<C, TransferError>,
@@ -70,14 +70,7 @@ impl<Connect, Save> SaveQueue<Connect, Save> {
             self.timeouts.silence,
         )
         .await;
-        let is_default_late = late.get(&0).is_some_and(Result::is_ok);
         outcomes.extend(late);
-        if is_default_late {
-            let failed = all()
-                .filter(|at| outcomes.get(at).is_some_and(Result::is_err))
-                .collect();
-            outcomes.extend(pass(failed, self.timeouts.silence).await);
-        }
         let silent = || {
             TransferError::new("it does not respond; check that a majority of the keyspace's members are up, and no shard is suspended".to_owned())
         };
@@ -95,21 +88,18 @@ mod tests {
     #[tokio::test]
     async fn neither_default_nor_a_thousand_tenants_without_a_leader_hold_up_another() {
         const HEALTHY: usize = 1_001;
-        // All get a leader only when the last is saved. Tenant 1 has one, but is refused before `default`.
+        // All get a leader only when the last is saved.
         let (saved, (elect, elected)) = (RefCell::new(Vec::new()), tokio::sync::watch::channel(false));
         let queue = SaveQueue {
             connect: async |tenant: &usize| {
                 elected
                     .clone()
-                    .wait_for(|elected| *elected || [1, HEALTHY].contains(tenant))
+                    .wait_for(|elected| *elected || *tenant == HEALTHY)
                     .await
                     .unwrap();
                 Ok(())
             },
             save: async |tenant: &usize, ()| {
-                if *tenant == 1 && !saved.borrow().contains(&0) {
-                    return Err(TransferError::new("another cluster's location".to_owned()));
-                }
                 saved.borrow_mut().push(*tenant);
                 elect.send_replace(true);
                 Ok(*tenant)

@@ -5,20 +5,21 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use althing_admin::DEFAULT_KEYSPACE;
-use althing_admin::tenants::{OrderState, TenantPhase};
+use althing_admin::tenants::{OrderState, TenantList, TenantPhase};
 use althing_admin::transfer::{TransferReport, cluster_in_use};
 use althing_admin::{KeyspaceRequest, KeyspaceStatus, Partitioning};
-use althing_backup::catalog::{Point, date, plan_restore, plan_with_keys};
-use althing_backup::format::Key;
-use althing_backup::heartbeats::{self, Surroundings};
+use althing_backup::catalog::Point;
 use althing_backup::history::ClusterHistory;
-use althing_backup::owners::{Folder, name_of};
+use althing_backup::lineage::Lineage;
+use althing_backup::owners::name_of;
 use althing_backup::storage::Storage;
 use althing_backup::work::restore::{REVISION_JUMP, clock_time};
 use althing_backup::{BackupError, Revision};
 use futures::{StreamExt, stream};
 use tracing::{info, warn};
 
+use super::identity::{self, LoadTarget};
+use super::times::SavedPoint;
 use super::{RestoreRun, RestoreScope, folders};
 use crate::backup::total;
 use crate::destination::{check_default_replaceable, list_tenants};
@@ -71,16 +72,16 @@ struct PendingLoad {
     endpoints: Endpoints,
     layout: KeyspaceRequest,
     /// What to restore, or why there is nothing.
-    backup: Result<(Folder, Point), BackupError>,
+    backup: Result<SavedPoint, BackupError>,
 }
 
 /// The cluster's keyspaces. A restore that has just opened `default` and left others closed shows in its revision only after the
 /// next report, so that is awaited.
-async fn present(endpoints: &Endpoints) -> Result<Vec<KeyspaceStatus>, TransferError> {
-    let mut present = Vec::new();
+async fn present(endpoints: &Endpoints) -> Result<(TenantList, Vec<KeyspaceStatus>), TransferError> {
+    let (mut list, mut present) = (TenantList::default(), Vec::new());
     for _ in 0..REPORT_ROUNDS {
         let target = endpoints.target()?;
-        let list = target.tenants().await?;
+        list = target.tenants().await?;
         present = target.members.keyspaces().await?;
         present.retain(|keyspace| {
             list.named(&keyspace.name)
@@ -93,19 +94,18 @@ async fn present(endpoints: &Endpoints) -> Result<Vec<KeyspaceStatus>, TransferE
         }
         tokio::time::sleep(REPORT_PAUSE).await;
     }
-    Ok(present)
+    Ok((list, present))
 }
 
 /// What is left to restore, with `default` last: the keyspaces of the index, and those that are declared here. If none has a backup
-/// that the keys open, or the backups cannot give the time, that is found before anything changes.
+/// that the keys open, or the backups of any cannot give the time, that is found before anything changes.
 async fn pending_loads(
+    run: &RestoreRun<'_>,
     history: &ClusterHistory,
-    storage: &Storage,
-    keys: &[Key],
     endpoints: &Endpoints,
     point: Point,
 ) -> Result<Vec<PendingLoad>, TransferError> {
-    let present = present(endpoints).await?;
+    let (list, present) = present(endpoints).await?;
     let find = |name: &str| present.iter().find(|keyspace| keyspace.name == name);
     let closed = present
         .iter()
@@ -126,32 +126,31 @@ async fn pending_loads(
                 .chain(history.index.keyspaces.keys()),
         );
     }
-    let surroundings = match time_of(point) {
-        Some(time) => Surroundings::read(storage, &history.cluster, time).await?,
-        None => Surroundings::default(),
-    };
-    let mut loads = Vec::new();
+    let (mut loads, mut unsaved, mut lineage) = (Vec::new(), Vec::new(), Lineage::new(run.storage));
     for name in names {
-        let (mut through, mut lacks_time) = (0, false);
-        let backup = async {
-            let folder = history.folder(storage, name).await?;
-            let mut manifests = storage.list_readable(folder.name()).await?.0.manifests;
-            manifests.retain(|manifest| manifest.cluster == history.cluster);
-            let point = heartbeats::resolve(storage, &manifests, point).await?;
-            lacks_time = plan_restore(&manifests, point).is_err() && plan_restore(&manifests, Point::Latest).is_ok();
-            through = plan_with_keys(&manifests, point, keys)?.through.0;
-            Ok((folder, point))
-        };
-        let backup = backup.await;
+        let mut backup = run.saved_point(history, name, point).await;
+        let through = backup.as_ref().map_or(0, |saved| saved.through.0);
         if find(name).is_some_and(|found| is_restored(found, through)) {
             info!("{name} is restored already");
             continue;
         }
-        if let Err(why) = &backup
-            && lacks_time
-            && !fails_alone(history, &surroundings, name)
-        {
-            return Err(time_refusal(name, why, &surroundings));
+        match &mut backup {
+            Ok(saved) => {
+                let target = LoadTarget {
+                    list: &list,
+                    keyspace: name,
+                    recipients: identity::recipients(find(name)),
+                };
+                let checked = identity::check(run.request, &mut lineage, target, &saved.folder, &history.cluster);
+                backup = checked.await.and(backup);
+            }
+            Err(BackupError::NoBackup { what })
+                if time_of(point).is_some() && history.index.keyspaces.contains_key(name) =>
+            {
+                *what += &format!(". Restore it alone, with --keyspace {name}");
+                unsaved.push(name.clone());
+            }
+            Err(_) => {}
         }
         let saved = history.index.keyspaces.get(name).map(|saved| saved.layout.clone());
         let layout = find(name)
@@ -163,6 +162,13 @@ async fn pending_loads(
             layout: layout.unwrap_or_default(),
             backup,
         });
+    }
+    if let Some(time) = time_of(point)
+        && !unsaved.is_empty()
+        && (!matches!(run.request.scope, RestoreScope::SavedKeyspaces)
+            || unsaved.len() == history.index.keyspaces.len())
+    {
+        return Err(run.time_refusal(&history.cluster, time, &unsaved).await);
     }
     loads.sort_by_key(|load| load.endpoints.keyspace == DEFAULT_KEYSPACE);
     let is_hopeless = loads.len() == present.len().max(history.index.keyspaces.len())
@@ -176,23 +182,6 @@ async fn pending_loads(
         return Err(TransferError::new(format!("keyspace {}: {why}", endpoints.keyspace)));
     }
     Ok(loads)
-}
-
-/// Whether a keyspace that lacks a time must not hold up the others: its backups were failing then, or its tenant has left since.
-fn fails_alone(history: &ClusterHistory, surroundings: &Surroundings, name: &str) -> bool {
-    let known = history.index.keyspaces.get(name).zip(surroundings.saved_next.as_ref());
-    history.departed.contains(name) || known.is_some_and(|(keyspace, saved)| !saved.contains(&keyspace.id))
-}
-
-fn time_refusal(name: &str, why: &BackupError, surroundings: &Surroundings) -> TransferError {
-    let mut refusal = TransferError::refusal(format!("keyspace {name}: {why}"));
-    let nearest = Vec::from_iter(surroundings.nearest.iter().copied().map(date)).join(" and ");
-    if !nearest.is_empty() {
-        refusal.add_line(&format!(
-            "the nearest times at which all keyspaces were saved are {nearest}"
-        ));
-    }
-    refusal
 }
 
 fn time_of(point: Point) -> Option<u64> {
@@ -255,21 +244,21 @@ pub(super) async fn restore(
     let RestoreRun {
         request,
         storage,
-        keys,
         stages,
+        ..
     } = *run;
     let tenants = list_tenants(&endpoints.target()?).await?;
     check_default_replaceable(&tenants)?;
     let (url, own) = (&request.location.url, &tenants.cluster);
     let history = history(storage, url, (request.history.as_deref(), Some(own)), time_of(point)).await?;
     let cluster = history.cluster.as_str();
-    let list = async || pending_loads(&history, storage, keys, endpoints, point).await;
+    let list = async || pending_loads(run, &history, endpoints, point).await;
     let close = async |load: &PendingLoad| {
         let uid = load
             .backup
             .as_ref()
             .ok()
-            .and_then(|(folder, _)| folders::restored_uid(folder, cluster, &tenants, &load.endpoints.keyspace));
+            .and_then(|saved| folders::restored_uid(&saved.folder, cluster, &tenants, &load.endpoints.keyspace));
         load.endpoints.target()?.close(load.layout.clone(), uid).await?;
         stages.has_closed.set(true);
         Ok(())
@@ -279,10 +268,10 @@ pub(super) async fn restore(
     record_orders(&history, storage, endpoints).await?;
     let restore = async |load: &PendingLoad| {
         let restored = match &load.backup {
-            Ok((folder, point)) => {
-                run.restore(&load.endpoints, &tenants, folder, *point, Some(cluster))
-                    .await
-            }
+            Ok(SavedPoint { folder, point, .. }) => match run.find(&tenants, folder, *point, Some(cluster)).await {
+                Ok(found) => run.load(&load.endpoints, &tenants, folder, *point, found).await,
+                Err(error) => Err(error),
+            },
             Err(why) => Err(why.clone().into()),
         };
         stages.release(&load.endpoints.keyspace).await;

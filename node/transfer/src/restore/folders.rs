@@ -8,11 +8,11 @@ use althing_backup::storage::Storage;
 
 use super::{RestoreRequest, RestoreScope};
 
-fn owner<'a>(list: &'a TenantList, tenant: &'a TenantInfo) -> Owner<'a> {
+pub(super) fn owner<'a>(list: &'a TenantList, tenant: &'a TenantInfo) -> Owner<'a> {
     Owner::new(&tenant.uid).at(&list.cluster, tenant.keyspace_id)
 }
 
-/// The backups that the flags name. A name means its living tenant, unless that is the empty keyspace to fill; else its only one.
+/// The backups that the flags name. A name means its living tenant, else its only one. For the empty keyspace to fill, it means its newest one.
 pub(super) async fn named(
     request: &RestoreRequest,
     storage: &Storage,
@@ -23,27 +23,34 @@ pub(super) async fn named(
     if let Some(uid) = &request.tenant {
         return Folder::of(storage, name, Owner::new(uid)).await;
     }
+    let history = request.history.as_deref();
     let living = list.named(name).map(|tenant| owner(list, tenant));
     // A cluster's restore leaves a tenant closed, with its UID, if its backup is damaged.
     let is_new = list
         .named(name)
         .is_none_or(|tenant| tenant.uid == state_id(&list.cluster, tenant.keyspace_id));
     if name == keyspace && !matches!(request.scope, RestoreScope::Rollback(_)) && is_new {
-        return Folder::only(storage, name, living).await;
+        return match living {
+            Some(empty) => Folder::newest(storage, name, empty, history).await,
+            None => Folder::only(storage, name, None, history).await,
+        };
     }
     // A later tenant may have the name under which a rollback has saved this one.
     if let Some(target) = list.named(keyspace).filter(|_| name != keyspace)
         && Folder::find(storage, name, owner(list, target)).await?.is_some()
     {
-        return Folder::only(storage, name, None).await;
+        return Folder::only(storage, name, None, history).await;
     }
     if let Some(living) = living
         && let Some(own) = Folder::find(storage, name, living).await?
     {
         // With the histories of clusters that it was restored from under another UID.
-        return Folder::read(storage, own.name()).await;
+        let own = Folder::read(storage, own.name()).await?;
+        if history.is_none_or(|named| own.clusters().contains(&named.to_ascii_lowercase())) {
+            return Ok(own);
+        }
     }
-    Folder::only(storage, name, None).await
+    Folder::only(storage, name, None, history).await
 }
 
 /// The UID that a keyspace gets from a cluster's backups in a folder. A copy gets none: one under another name, or beside the tenant.

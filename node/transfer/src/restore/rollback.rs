@@ -8,7 +8,9 @@ use althing_admin::staging::FreezeRequest;
 use althing_admin::tenants::{Order, OrderState, TenantInfo, TenantList, TenantPhase, state_id};
 use althing_admin::transfer::TransferReport;
 use althing_backup::catalog::Point;
-use althing_backup::manifest::{Manifest, Tenant, Writer};
+use althing_backup::heartbeats::{HeartbeatWriter, SavedKeyspace};
+use althing_backup::lineage::Lineage;
+use althing_backup::manifest::{Manifest, Mark, Tenant, Writer};
 use althing_backup::owners::{self, Folder, Owner};
 use althing_backup::source::etcd::EtcdSource;
 use althing_backup::storage::Storage;
@@ -21,6 +23,7 @@ use althing_backup::{BackupError, Revision};
 use futures::{StreamExt, TryStreamExt, stream};
 use tracing::{info, warn};
 
+use super::identity::{self, LoadTarget};
 use super::{RestoreRun, folders, report};
 use crate::backup::{now, warn_of_lost_keys};
 use crate::destination::{LIST_PAUSE, check_default_replaceable, check_login, list_tenants, stage_request};
@@ -84,7 +87,8 @@ pub(super) async fn roll_back(
     let tenant = list.named(keyspace);
     let serving = tenant.filter(|tenant| tenant.phase == TenantPhase::Live);
     let saved = check_name(run.storage, &list, &order, serving).await?;
-    let folder = match tenant.filter(|_| request.tenant.is_none() && request.location.name.is_none()) {
+    let own = tenant.filter(|_| request.tenant.is_none() && request.location.name.is_none());
+    let folder = match own {
         Some(tenant) => own_folder(run.storage, &list, tenant, saved.as_ref()).await?,
         None => folders::named(request, run.storage, &list, keyspace).await?,
     };
@@ -97,9 +101,13 @@ pub(super) async fn roll_back(
         ..RestoreOptions::default()
     };
     let (history, need) = reader.find(point, options).await?;
-    // With its own name, a person says that the keyspace was created again for this rollback.
-    if request.location.name.as_deref().is_some_and(|name| name != keyspace) {
-        run.check_predecessor(&list, keyspace, &folder, &history).await?;
+    if own.is_none() {
+        let target = LoadTarget {
+            list: &list,
+            keyspace,
+            recipients: None,
+        };
+        identity::check(request, &mut Lineage::new(run.storage), target, &folder, &history).await?;
     }
     let needs_login = check_login(&target, need, request.no_login_needed).await?;
     (options.history, options.skips_history) = (Some(history.as_str()), true);
@@ -153,7 +161,7 @@ pub(super) async fn roll_back(
     restored.revision = if let Some(tenant) = serving
         && let Some((source, _)) = connect(endpoints, tenant, rollback.force).await?
     {
-        swap.after_saving(&source, tenant, save_as).await?
+        swap.after_saving(&source, &list.cluster, tenant, save_as).await?
     } else {
         if serving.is_some() {
             warn!("{keyspace} does not respond, so its present keys are not saved");
@@ -270,6 +278,7 @@ impl Swap<'_> {
     async fn after_saving(
         &self,
         source: &EtcdSource,
+        cluster: &str,
         tenant: &TenantInfo,
         save_as: &str,
     ) -> Result<Revision, TransferError> {
@@ -297,8 +306,22 @@ impl Swap<'_> {
             let saved = backups
                 .last_changes(&mut stored, self.stage.freeze(self.freeze))
                 .await?;
+            let time = now();
             if let Some(revision) = self.stage.swap(saved).await? {
                 info!("{keyspace} is backed up as {save_as} at revision {saved}");
+                // A continuous backup cannot ask the replaced keyspace until when its last revision was the newest.
+                let last = SavedKeyspace {
+                    name: save_as.to_owned(),
+                    saved: Mark {
+                        time,
+                        revision: saved.0,
+                    },
+                };
+                let mut heartbeats = HeartbeatWriter::new(self.run.storage, backups.writer, Some(keyspace));
+                let keyspaces = [(tenant.keyspace_id, last)].into();
+                if let Err(error) = heartbeats.write(cluster, keyspaces, time, Some(time)).await {
+                    warn!("the last seconds before the rollback are only in {save_as}: {error}");
+                }
                 return Ok(revision);
             }
         }

@@ -180,6 +180,9 @@ pub(crate) struct Restore {
     /// Restore to this point in time, such as 2026-01-31T12:00:00Z
     #[arg(long, value_name = "TIME", conflicts_with = "revision")]
     pub(crate) time: Option<String>,
+    /// With --time, of all keyspaces: state that those whose backups lack it may stay closed
+    #[arg(long, requires = "time", conflicts_with_all = ["keyspace", "name", "prefix", "tenant"])]
+    pub(crate) skip_unsaved: bool,
     /// The cluster whose backups to take, if several have written to the location
     #[arg(long, value_name = "CLUSTER_ID")]
     pub(crate) history: Option<String>,

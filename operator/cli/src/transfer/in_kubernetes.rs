@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::path::Path;
 use std::time::Duration;
 
-use althing_crds::names::{ANNOTATION_BACKUP_SERIES, ANNOTATION_TENANT, DEFAULT_KEYSPACE};
+use althing_crds::names::{ANNOTATION_BACKUP_SERIES, ANNOTATION_TENANT};
 use althing_crds::{
     BackupCluster, BackupRetention, BackupRunStatus, BackupStorage, RaftBackup, RaftBackupSchedule, RaftBackupSpec,
     RaftRestore, RaftRestoreSpec, S3Storage, VolumeStorage,
@@ -87,14 +87,13 @@ struct Server {
 }
 
 impl Server {
-    fn of_environment() -> Server {
+    fn of_environment() -> Result<Server, Error> {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-        Server {
+        Ok(Server {
             region: variable("AWS_REGION"),
             endpoint: variable("AWS_ENDPOINT_URL"),
-            virtual_hosted_style: variable("AWS_VIRTUAL_HOSTED_STYLE_REQUEST")
-                .map(|value| ["true", "1", "on", "yes", "y"].contains(&value.to_ascii_lowercase().as_str())),
-        }
+            virtual_hosted_style: althing_backup::storage::virtual_hosted_style().map_err(Error::Data)?,
+        })
     }
 }
 
@@ -161,7 +160,7 @@ async fn storage(
     secrets: &InKubernetes,
     kubernetes: &Kubernetes,
 ) -> Result<(BackupStorage, Option<RaftBackupSchedule>), Error> {
-    match place(url, secrets, Server::of_environment())? {
+    match place(url, secrets, Server::of_environment()?)? {
         Place::Storage(storage) => Ok((*storage, None)),
         Place::Schedule(name) => {
             let schedules: Api<RaftBackupSchedule> = kubernetes.api();
@@ -257,11 +256,12 @@ async fn restore(args: &Restore, kubernetes: &Kubernetes) -> Result<(), Error> {
                 (args.state.clone(), args.force, args.tenant.clone());
             replace
         }),
-        keyspace: keyspace.unwrap_or_else(|| DEFAULT_KEYSPACE.to_owned()),
+        keyspace,
         storage,
         saved_keyspace: saved,
         revision: args.revision,
         time: args.time.clone(),
+        skip_unsaved: args.skip_unsaved,
         history: args.history.clone(),
         prefix: Some(args.prefix.clone()).filter(|prefix| !prefix.is_empty()),
         owns_prefix: args.owns_prefix,

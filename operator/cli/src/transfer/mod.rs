@@ -40,10 +40,7 @@ pub(crate) async fn run(mut data: Data, place: &Place, plugin: bool) -> Result<(
     connected::follow(&mut data, finder).await?;
     match &data {
         Data::Backup(args) if args.list => list::run(args).await,
-        Data::Backup(args) => tokio::select! {
-            ended = Box::pin(back_up(args, finder, &terminal)) => conclude(args.output, ended),
-            _ = async { tokio::signal::ctrl_c().await }, if args.follow => Ok(()),
-        },
+        Data::Backup(args) => conclude(args.output, Box::pin(back_up(args, finder, &terminal)).await),
         Data::Restore(args) => {
             let restored = async {
                 let (request, endpoints) = (args.request()?, finder.endpoints(&args.members).await?);

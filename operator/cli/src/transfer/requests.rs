@@ -198,6 +198,7 @@ impl Restore {
                 state: self.state.clone(),
                 force: self.force,
             }),
+            None if self.skip_unsaved => RestoreScope::SavedKeyspaces,
             None if self.all_keyspaces => RestoreScope::Cluster,
             None if self.place.named(&self.members).is_none() => RestoreScope::Unnamed,
             None => RestoreScope::Keyspace,

@@ -64,7 +64,7 @@ impl TenantOrders {
     fn transfers(&self, layout: &ShardLayout) -> Vec<OrderLine> {
         let loads = |restore: &&RaftRestore| {
             let spec = &restore.spec;
-            spec.cluster_ref.name == layout.cluster_name() && spec.keyspace == layout.spec.keyspace
+            spec.cluster_ref.name == layout.cluster_name() && spec.target() == layout.spec.keyspace
         };
         let newest = self
             .restores

@@ -1,10 +1,20 @@
-//! Where a request to an S3 server names its bucket. Pure.
+//! Where a request to an S3 server names its bucket.
 
-use super::variables::check_host_part;
+use super::variables::{Variables, check_host_part, switch};
 use reqwest::Url;
 
 /// Asks for the bucket in the host name, instead of in the path.
 pub(super) const VIRTUAL_HOSTED: &str = "AWS_VIRTUAL_HOSTED_STYLE_REQUEST";
+
+/// Whether the environment asks for the bucket in the host name; `None`: it does not say.
+///
+/// # Errors
+/// If the variable is no boolean.
+pub fn virtual_hosted_style() -> Result<Option<bool>, String> {
+    let variables = Variables::of_process();
+    let value = variables.get(VIRTUAL_HOSTED);
+    value.map(|value| switch(VIRTUAL_HOSTED, value)).transpose()
+}
 
 /// The URL of a bucket as a host below its server's. `None` for an IP address, which leaves only the path, as it does for `aws`.
 ///

@@ -1,10 +1,11 @@
 //! Writes what changes, on and on.
 
-use super::segment::End;
+use super::segment::{End, Segment};
 use super::{Backups, FullBackupTurns, Stored, is_due};
-use crate::BackupError;
 use crate::catalog::{self, made};
 use crate::manifest::Mark;
+use crate::source::{ChangeStream, Head};
+use crate::{BackupError, LoginNeed, Revision, Users};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -17,27 +18,78 @@ pub struct Rhythm {
     pub full_seconds: u64,
 }
 
+/// How far a follower is, with the changes that it has read and not written.
+pub struct FollowerPosition {
+    head: Head,
+    stream: Box<dyn ChangeStream>,
+    segment: Segment,
+    /// The users that were saved last.
+    saved: Option<Users>,
+    /// Segments may be behind the last backup with all keys. A restore that begins with it takes no users from before.
+    all_through: Revision,
+    /// The newest revision that the keyspace has told.
+    known: Revision,
+}
+
 impl Backups<'_> {
-    /// Writes what changes, on and on, beside other followers that have the same `turns`. To end it, drop it: the next call goes on
-    /// with the last segment's end. `warn` is told of old backups that cannot be read or deleted, which stop no new one. `tell` gets
-    /// the newest point that the storage has, at the start and after each segment that has caught up, also one without changes.
+    /// Writes what changes, on and on, beside other followers that have the same `turns`. To end it, drop it. Then `position` has what
+    /// is not written; without that, the next call goes on with the last segment's end. `warn` is told of old backups that cannot be read or
+    /// deleted, which stop no new one. `tell` gets the newest point that the storage has, at the start and after each segment that has
+    /// caught up, also one without changes.
     ///
     /// # Errors
     /// As [`Backups::full`].
     pub async fn follow(
         &self,
+        position: &mut Option<FollowerPosition>,
         turns: &FullBackupTurns,
         rhythm: Rhythm,
         warn: &(dyn Fn(&str) + Sync),
         tell: &(dyn Fn(Mark) + Sync),
     ) -> Result<(), BackupError> {
         loop {
-            match self.follow_changes(turns, rhythm, warn, tell).await {
+            match self.follow_changes(position, turns, rhythm, warn, tell).await {
                 // All keys are written again, and what was before them cannot be restored to each revision.
                 Err(BackupError::Compacted { .. }) => drop(turns.run(self.full(&mut self.stored().await?)).await?),
                 ended => return ended,
             }
         }
+    }
+
+    /// Ends a follower of a keyspace that serves: saves all changes up to now. Returns the newest saved point.
+    ///
+    /// # Errors
+    /// As [`Backups::full`].
+    pub async fn save_rest(&self, mut position: FollowerPosition) -> Result<Mark, BackupError> {
+        let time = (self.now)();
+        let last = self.check_source(&position.head, position.segment.after).await?;
+        position.known = last;
+        position.stream.hurry();
+        loop {
+            if self.save_segment(&mut position, End::Revision(last), &|_| {}).await? >= last {
+                let revision = position.segment.after.0;
+                return Ok(Mark { time, revision });
+            }
+        }
+    }
+
+    /// Ends a follower of a keyspace that a rollback or a move has taken away: saves the changes that it has read. `need` is that of the
+    /// keys now, which no swap has lowered. Returns the newest saved point, if it knows one.
+    ///
+    /// # Errors
+    /// If the storage cannot be written.
+    pub async fn save_read(
+        &self,
+        mut position: FollowerPosition,
+        need: LoginNeed,
+    ) -> Result<Option<Mark>, BackupError> {
+        position.segment.end_at_last_change();
+        let saved = position.saved.as_ref();
+        let present = saved.filter(|_| need == LoginNeed::Open);
+        let written = self
+            .write_segment(&position.head, &position.segment, saved, present)
+            .await?;
+        Ok(written.and(position.segment.seen))
     }
 
     /// When the oldest full backup of a cluster was made, without those of other writers: their changes may be missing.
@@ -56,6 +108,7 @@ impl Backups<'_> {
 
     async fn follow_changes(
         &self,
+        position: &mut Option<FollowerPosition>,
         turns: &FullBackupTurns,
         rhythm: Rhythm,
         warn: &(dyn Fn(&str) + Sync),
@@ -64,63 +117,86 @@ impl Backups<'_> {
         let mut stored = self.stored().await?;
         stored.unreadable.iter().for_each(|backup| warn(&backup.to_string()));
         let head = self.source.head().await?;
-        let mut after = match self.end(&stored, &head) {
+        let after = match self.end(&stored, &head) {
             Some(after) => after,
             None => turns.run(self.full(&mut stored)).await?.content.through(),
         };
-        let mut stream = self.source.changes(after).await?;
+        let position = position.insert(FollowerPosition {
+            stream: self.source.changes(after).await?,
+            segment: Segment::after(after),
+            saved: self.saved_users(&stored).await,
+            all_through: after,
+            known: head.revision,
+            head,
+        });
         let mut last_full = self.last_full(&stored);
-        let mut saved = self.saved_users(&stored).await;
         if let Some([_, newest]) = catalog::window(stored.of(self.writer)) {
             tell(newest);
         }
         // Manifests of a month need much memory, and the next full backup lists them anew.
         drop(stored);
-        // Segments may be behind the last backup with all keys. A restore that begins with it takes no users from before.
-        let mut all_through = after;
-        // The newest revision that the keyspace has told, and until when nothing had changed after the last segment.
-        let (mut known, mut idle) = (head.revision, None);
         loop {
             // Until it has a turn, it goes on with the changes.
             if is_due(last_full, rhythm.full_seconds, (self.now)()) && turns.has_room() {
                 let full = async {
                     let mut stored = self.stored().await?;
-                    all_through = self.full(&mut stored).await?.content.through();
+                    position.all_through = self.full(&mut stored).await?.content.through();
                     Ok::<_, BackupError>(stored)
                 };
                 let stored = turns.run(full).await?;
-                saved = self.saved_users(&stored).await;
+                position.saved = self.saved_users(&stored).await;
                 last_full = (self.now)();
                 if self.writer.retention.is_some()
                     && let Err(error) = self.expire(stored).await
                 {
                     warn(&format!("older backups are not deleted: {error}"));
                 }
-                known = self.check_source(&head, after).await?;
+                position.known = self.check_source(&position.head, position.segment.after).await?;
             }
             let end = End::Time(Instant::now() + rhythm.segment);
-            let mut segment = self.gather(&mut *stream, after, end, known).await?;
-            let present = self.present_users(saved.as_ref()).await?;
-            // Also without changes: the watch of an empty cluster says nothing until that has reached `after`.
-            let asked = (self.now)();
-            known = self.check_source(&head, after).await?;
-            let seen = segment.marks.last().copied();
-            let current = (known <= segment.through)
-                .then_some(asked)
-                .or(seen.map(|seen| seen.time));
-            if seen.is_some() {
-                segment.marks.splice(..0, idle);
-            }
-            let written = self
-                .write_segment(&head, after, segment, saved.as_ref(), present.as_ref())
-                .await?;
-            after = written.as_ref().map_or(after, |written| written.content.through());
-            let revision = after.0;
-            idle = current.map(|time| Mark { time, revision });
-            if let Some(newest) = if written.is_some() { seen } else { idle } {
-                tell(newest);
-            }
-            saved = self.save_users(&head, after.max(all_through), saved, present).await?;
+            self.save_segment(position, end, tell).await?;
         }
+    }
+
+    /// Returns the revision that it has reached. Dropped at any point, it leaves a position from which nothing is missing.
+    async fn save_segment(
+        &self,
+        position: &mut FollowerPosition,
+        end: End,
+        tell: &(dyn Fn(Mark) + Sync),
+    ) -> Result<Revision, BackupError> {
+        let FollowerPosition {
+            head,
+            stream,
+            segment,
+            saved,
+            all_through,
+            known,
+        } = position;
+        self.gather(&mut **stream, segment, end, *known).await?;
+        let present = self.present_users(saved.as_ref()).await?;
+        // Also without changes: the watch of an empty cluster says nothing until that has reached the segment.
+        let asked = (self.now)();
+        *known = self.check_source(head, segment.after).await?;
+        let (seen, reached) = (segment.seen, segment.through);
+        let current = (*known <= segment.through)
+            .then_some(asked)
+            .or(seen.map(|seen| seen.time));
+        let written = self
+            .write_segment(head, segment, saved.as_ref(), present.as_ref())
+            .await?;
+        *segment = Segment::after(
+            written
+                .as_ref()
+                .map_or(segment.after, |written| written.content.through()),
+        );
+        let revision = segment.after.0;
+        segment.idle = current.map(|time| Mark { time, revision });
+        if let Some(newest) = if written.is_some() { seen } else { segment.idle } {
+            tell(newest);
+        }
+        let at = segment.after.max(*all_through);
+        *saved = self.save_users(head, at, saved.clone(), present).await?;
+        Ok(reached)
     }
 }

@@ -5,7 +5,7 @@ use crate::catalog::MARK_GAP_SECONDS_MAX;
 use crate::manifest::{Content, Manifest, Mark};
 use crate::source::{ChangeStream, Head};
 use crate::work::{BEHIND_MAX, Progress, newer};
-use crate::{BackupError, LoadBatch, LoginNeed, OBJECT_BYTES, Revision, Users};
+use crate::{BackupError, Change, LoadBatch, LoginNeed, OBJECT_BYTES, Revision, Users};
 use tokio::time::Instant;
 
 /// Seconds between two marks of a segment: how exactly a time can be restored. The rest of the allowed gap is for delays.
@@ -14,9 +14,16 @@ const MARK_SECONDS: u64 = MARK_GAP_SECONDS_MAX - 2;
 /// Changes of a segment to be.
 pub(super) struct Segment {
     batch: LoadBatch,
+    pub(super) after: Revision,
     pub(super) through: Revision,
+    /// Until when nothing had changed after the segment before.
+    pub(super) idle: Option<Mark>,
     /// None while the reader is behind: the time at which it reads a change then says nothing.
-    pub(super) marks: Vec<Mark>,
+    marks: Vec<Mark>,
+    /// The newest mark, which `marks` may lack.
+    pub(super) seen: Option<Mark>,
+    /// When the last change was read, unless the reader was behind.
+    changed_at: Option<u64>,
 }
 
 /// When a segment ends, unless it is large before.
@@ -28,33 +35,48 @@ pub(super) enum End {
     Time(Instant),
 }
 
+/// Of several marks with one revision, the first and the last are enough.
+fn add_mark(marks: &mut Vec<Mark>, mark: Mark) {
+    match &mut marks[..] {
+        [.., first, last] if first.revision == mark.revision => *last = mark,
+        [.., last] if *last == mark => {}
+        _ => marks.push(mark),
+    }
+}
+
 impl Segment {
-    /// Of several marks with one revision, the first and the last are enough.
-    fn mark(&mut self, mark: Mark) {
-        match &mut self.marks[..] {
-            [.., first, last] if first.revision == mark.revision => *last = mark,
-            [.., last] if *last == mark => {}
-            _ => self.marks.push(mark),
+    pub(super) fn after(after: Revision) -> Self {
+        Self {
+            batch: LoadBatch::default(),
+            after,
+            through: after,
+            idle: None,
+            marks: Vec::new(),
+            seen: None,
+            changed_at: None,
         }
+    }
+
+    /// Forgets later progress. A keyspace that has handed its tenant over goes on saying that nothing changes.
+    pub(super) fn end_at_last_change(&mut self) {
+        self.through = self.batch.changes.last().map_or(self.after, Change::revision);
+        self.marks.retain(|mark| mark.revision < self.through.0);
+        let revision = self.through.0;
+        self.seen = self.changed_at.map(|time| Mark { time, revision });
     }
 }
 
 impl Backups<'_> {
-    /// `known` is a revision that the keyspace has reached already.
+    /// Adds changes to a segment, which keeps them if this is dropped. `known` is a revision that the keyspace has reached already.
     pub(super) async fn gather(
         &self,
         stream: &mut dyn ChangeStream,
-        after: Revision,
+        segment: &mut Segment,
         end: End,
         known: Revision,
-    ) -> Result<Segment, BackupError> {
-        let mut segment = Segment {
-            batch: LoadBatch::default(),
-            through: after,
-            marks: Vec::new(),
-        };
+    ) -> Result<(), BackupError> {
         stream.repeat_leases();
-        let (mut bytes, mut seen) = (0, None);
+        let mut bytes = segment.batch.bytes();
         while bytes < OBJECT_BYTES {
             let next = match end {
                 End::Revision(last) if segment.through >= last => break,
@@ -64,22 +86,21 @@ impl Backups<'_> {
                     Err(_) => break,
                 },
             };
+            let has_changes = !next.batch.changes.is_empty();
             bytes += next.batch.bytes();
             segment.batch.leases.extend(next.batch.leases);
             segment.batch.changes.extend(next.batch.changes);
             segment.through = next.through;
             if next.through >= known {
                 let (time, revision) = ((self.now)(), next.through.0);
-                let mark = *seen.insert(Mark { time, revision });
+                let mark = *segment.seen.insert(Mark { time, revision });
+                segment.changed_at = has_changes.then_some(time).or(segment.changed_at);
                 if segment.marks.last().is_none_or(|last| last.time + MARK_SECONDS <= time) {
-                    segment.mark(mark);
+                    add_mark(&mut segment.marks, mark);
                 }
             }
         }
-        if let Some(last) = seen {
-            segment.mark(last);
-        }
-        Ok(segment)
+        Ok(())
     }
 
     /// Writes a segment. `None`: nothing has changed, and the next one begins where the last one ended, so that there is no gap between
@@ -87,8 +108,7 @@ impl Backups<'_> {
     pub(super) async fn write_segment(
         &self,
         head: &Head,
-        after: Revision,
-        segment: Segment,
+        segment: &Segment,
         saved: Option<&Users>,
         present: Option<&Users>,
     ) -> Result<Option<Manifest>, BackupError> {
@@ -98,22 +118,24 @@ impl Backups<'_> {
         // Changes that may follow `auth enable` take the users along. The record after them may never be written.
         let users = present.filter(|present| LoginNeed::of(saved) == LoginNeed::Open && present.needs_login());
         let content = Content::Changes {
-            after: after.0,
+            after: segment.after.0,
             through: segment.through.0,
         };
-        let is_late = segment.marks.is_empty();
+        let is_late = segment.seen.is_none();
         let mut manifest = self.manifest(head, content, self.format(self.tenant.cloned(), is_late)?);
         // Users that this login may not read must not count as open by what another writer has saved.
         manifest.needs_login = present.is_none() || LoginNeed::of(users.or(saved)) == LoginNeed::WithUsers;
-        if !is_late {
-            manifest.marks = segment.marks;
+        if let Some(seen) = segment.seen {
+            manifest.marks = segment.marks.clone();
+            add_mark(&mut manifest.marks, seen);
+            manifest.marks.splice(..0, segment.idle);
         }
         let mut progress = Progress {
             through: segment.through,
             ..Progress::default()
         };
         progress.add(&segment.batch);
-        for piece in segment.batch.split(OBJECT_BYTES) {
+        for piece in segment.batch.clone().split(OBJECT_BYTES) {
             self.write_object(&mut manifest, &piece).await?;
         }
         if let Some(users) = users {

@@ -1,6 +1,7 @@
 //! The followers of a cluster begin together, and each full backup has some objects in memory. So they take turns.
 
 use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -13,6 +14,7 @@ const TURN_MAX: Duration = Duration::from_secs(30);
 pub struct FullBackupTurns {
     free: Semaphore,
     turn_max: Duration,
+    ended: AtomicU64,
 }
 
 impl Default for FullBackupTurns {
@@ -20,22 +22,31 @@ impl Default for FullBackupTurns {
         Self {
             free: Semaphore::new(RUNNING_MAX),
             turn_max: TURN_MAX,
+            ended: AtomicU64::new(0),
         }
     }
 }
 
 impl FullBackupTurns {
+    /// How many backups have ended.
+    pub fn ended(&self) -> u64 {
+        self.ended.load(Ordering::Relaxed)
+    }
+
     pub(super) fn has_room(&self) -> bool {
         self.free.available_permits() > 0
     }
 
     pub(super) async fn run<T>(&self, backup: impl Future<Output = T>) -> T {
         let (turn, mut backup) = (self.free.acquire().await, pin!(backup));
-        if let Ok(outcome) = tokio::time::timeout(self.turn_max, backup.as_mut()).await {
-            return outcome;
-        }
+        let in_turn = tokio::time::timeout(self.turn_max, backup.as_mut()).await;
         drop(turn);
-        backup.await
+        let outcome = match in_turn {
+            Ok(outcome) => outcome,
+            Err(_) => backup.await,
+        };
+        self.ended.fetch_add(1, Ordering::Relaxed);
+        outcome
     }
 }
 

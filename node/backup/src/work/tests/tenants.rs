@@ -16,7 +16,7 @@ fn keyspace(id: u32) -> Etcd {
 }
 
 async fn save(etcd: &Etcd, storage: &Storage, uid: &str) -> Result<String, BackupError> {
-    let folder = claim(storage, "orders", uid, &etcd.head().await?).await?;
+    let folder = claim(storage, "orders", uid, &etcd.head().await?, false).await?;
     save_all(&Backups {
         keyspace: &folder,
         tenant: Some(&tenant_of(uid)),
@@ -38,8 +38,8 @@ async fn a_folder_is_adopted_by_the_keyspace_that_was_saved_last_and_by_no_other
         save(&keyspace(2), &storage, &uid(2)).await,
         Ok(format!("orders@{}", uid(2)))
     );
-    assert!(Folder::only(&storage, "orders", None).await.is_err());
-    let beside_empty = Folder::only(&storage, "orders", Some(Owner::new(&uid(2)).at(CLUSTER, 2))).await;
+    assert!(Folder::only(&storage, "orders", None, None).await.is_err());
+    let beside_empty = Folder::only(&storage, "orders", Some(Owner::new(&uid(2)).at(CLUSTER, 2)), None).await;
     assert_eq!(beside_empty.unwrap().name(), "orders");
 
     // After a rollback.

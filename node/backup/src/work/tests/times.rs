@@ -1,6 +1,7 @@
 //! Which times the backups can give.
 
 use super::*;
+use crate::LoginNeed;
 use crate::heartbeats::{HeartbeatWriter, SavedKeyspace};
 use crate::manifest::Mark;
 use futures::StreamExt;
@@ -75,15 +76,64 @@ async fn a_follower_gives_the_times_that_it_has_seen_and_none_of_a_backlog() {
         etcd.change(|history| history.put("seven", 0));
         reach(3_002, 7).await;
     };
+    let mut position = None;
     let (turns, warn, tell) = (
         Default::default(),
         |_: &str| {},
         |mark| sender.unbounded_send(mark).unwrap(),
     );
     tokio::select! {
-        ended = backups.follow(&turns, rhythm, &warn, &tell) => panic!("{ended:?}"),
+        ended = backups.follow(&mut position, &turns, rhythm, &warn, &tell) => panic!("{ended:?}"),
         () = steps => {}
     }
     assert!(at(&storage, 1_500).await.is_err() && at(&storage, 2_000).await.is_err());
     assert_eq!((at(&storage, 2_500).await, at(&storage, 3_001).await), (Ok(6), Ok(6)));
+}
+
+#[tokio::test]
+async fn a_follower_that_ends_saves_what_it_has_read_and_of_a_keyspace_that_serves_all_the_rest() {
+    // `None`: the keyspace still serves.
+    for (need, through, restored) in [
+        (None, 6, LoginNeed::Open),
+        (Some(LoginNeed::Open), 5, LoginNeed::Open),
+        (Some(LoginNeed::WithoutUsers), 5, LoginNeed::WithoutUsers),
+    ] {
+        let (etcd, storage, time) = (Etcd::new(3), in_memory(""), AtomicU64::new(1_000));
+        let has_read = tokio::sync::Notify::new();
+        let backups = Backups {
+            // A follower that has begun looks at the clock for each response of its watch.
+            now: &|| {
+                let now = time.load(Ordering::Relaxed);
+                if now > 1_000 && etcd.0.try_lock().is_some_and(|history| history.sent == 5) {
+                    has_read.notify_one();
+                }
+                now
+            },
+            ..backups(&etcd, &storage)
+        };
+        let rhythm = Rhythm {
+            segment: Duration::from_hours(1),
+            full_seconds: u64::MAX,
+        };
+        let (mut position, turns) = (None, Default::default());
+        let begun = |_| {
+            etcd.change(|history| history.put("read", 0));
+            time.store(1_002, Ordering::Relaxed);
+        };
+        tokio::select! {
+            ended = backups.follow(&mut position, &turns, rhythm, &|_| {}, &begun) => panic!("{ended:?}"),
+            () = has_read.notified() => {}
+        }
+        etcd.change(|history| history.put("unread", 0));
+        let saved = match need {
+            None => backups.save_rest(position.unwrap()).await.unwrap(),
+            Some(need) => backups.save_read(position.unwrap(), need).await.unwrap().unwrap(),
+        };
+        assert_eq!((saved.revision, at(&storage, saved.time).await), (through, Ok(through)));
+        let restore = reader(&storage, "orders");
+        assert_eq!(
+            restore.find(Point::Latest, Default::default()).await.unwrap().1,
+            restored
+        );
+    }
 }

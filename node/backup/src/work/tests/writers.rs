@@ -151,9 +151,9 @@ async fn an_idle_follower_writes_at_most_a_hundred_objects_a_day_and_none_twice(
         }
         written.len()
     };
-    let (turns, warn) = (Default::default(), |_: &str| {});
+    let (turns, warn, mut position) = (Default::default(), |_: &str| {}, None);
     let written = tokio::select! {
-        ended = backups.follow(&turns, rhythm, &warn, &tell) => panic!("{ended:?}"),
+        ended = backups.follow(&mut position, &turns, rhythm, &warn, &tell) => panic!("{ended:?}"),
         written = observe => written,
     };
     assert!((72..=100).contains(&written), "{written}");
