@@ -1,17 +1,17 @@
 //! Backups, read where they lie. The keys at a revision are those of a full backup, with the changes after it laid over them.
 
 use super::marks::{Marks, seconds};
-use super::{Entry, Pages, Piece, Read, Span};
+use super::{Entry, Moment, Pages, Piece, Read, Span};
 use crate::error::{Error, read_file};
 use crate::filter::{Interval, Key, Position};
 use crate::limits::Budget;
 use althing_backup::catalog::{Point, RestorePlan, check_no_gap, plan_restore, plan_with_keys};
 use althing_backup::format::{self, decode_object};
 use althing_backup::manifest::{Content, Manifest, ObjectRecord};
+use althing_backup::owners::{Folder, Owner};
 use althing_backup::storage::Storage;
 use althing_backup::{Change, Revision};
 use bytes::Bytes;
-use chrono::{DateTime, Utc};
 use clap::Args;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -35,6 +35,9 @@ pub(crate) struct Backups {
     /// File with the key that encrypts them. Repeat it for backups with earlier keys
     #[arg(long, value_name = "FILE", env = "ALTHING_BACKUP_KEY_FILE")]
     key_file: Vec<PathBuf>,
+    /// The tenant whose backups to query, if several have had the name
+    #[arg(long, value_name = "UID", requires = "backup")]
+    tenant: Option<String>,
 }
 
 impl Backups {
@@ -55,9 +58,16 @@ impl Backups {
             keys.push(format::Key::parse(&String::from_utf8_lossy(&read_file(file)?))?);
         }
         let storage = Storage::connect(place).await?;
+        let folder = match &self.tenant {
+            Some(uid) => Folder::of(&storage, keyspace, Owner::new(uid)).await?,
+            None => Folder::only(&storage, keyspace, None, None).await?,
+        };
+        let mut manifests = storage.manifests_for(folder.name(), Point::Latest).await?;
+        let clusters = folder.clusters();
+        manifests.retain(|part| clusters.contains(&part.cluster));
         Ok(Some(Backup {
             keys,
-            manifests: storage.manifests_for(keyspace, Point::Latest).await?,
+            manifests,
             storage,
             memory: Arc::clone(&budget.runtime.memory_pool),
         }))
@@ -120,9 +130,13 @@ impl Backup {
         Ok(plan_restore(&self.manifests, Point::Latest)?.through.0)
     }
 
-    /// The revision that a restore of this time would have.
-    pub(super) fn at(&self, time: DateTime<Utc>) -> Result<i64, Error> {
-        Ok(plan_restore(&self.manifests, Point::Time(seconds(time)))?.through.0)
+    /// The revision that a restore of this moment would have.
+    pub(super) fn at(&self, moment: Moment) -> Result<i64, Error> {
+        let point = match moment {
+            Moment::Revision(revision) => Point::Revision(Revision(revision)),
+            Moment::Time(time) => Point::Time(seconds(time)),
+        };
+        Ok(plan_restore(&self.manifests, point)?.through.0)
     }
 
     pub(super) fn marks(&self) -> Result<Marks, Error> {

@@ -97,7 +97,7 @@ impl View {
             (None, _) => self.newest(ranges).await,
             (Some(Moment::Revision(revision)), _) => Ok(revision),
             (Some(Moment::Time(time)), Origin::Cluster(_)) => self.marks().await?.at(time),
-            (Some(Moment::Time(time)), Origin::Backup(backup)) => backup.at(time),
+            (Some(time @ Moment::Time(_)), Origin::Backup(backup)) => backup.at(time),
         }
     }
 
@@ -109,6 +109,12 @@ impl View {
             Some(Moment::Time(time)) => self.marks().await?.after(time),
         };
         let newest = self.newest(ranges).await?;
+        // A cluster has no later changes yet. Backups may lack them.
+        if let (Some(moment), Origin::Backup(backup)) = (moment, &self.store.origin)
+            && named.is_none_or(|named| named > newest)
+        {
+            return backup.at(moment);
+        }
         Ok(named.map_or(newest, |named| named.min(newest)))
     }
 

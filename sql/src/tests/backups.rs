@@ -97,6 +97,12 @@ async fn what_backups_lack_is_an_error_and_no_shorter_answer() {
         ("keys AS OF 10", "no backup has revision 10"),
         ("keys AS OF '1970-01-01T00:00:10Z'", "no backup has 1970"),
         ("changes(4, 20)", "do not have all changes after revision 3 up to 20"),
+        (
+            "diff(3, '1970-01-01T00:01:00Z')",
+            "nearest times are 1970-01-01T00:00:20Z",
+        ),
+        ("changes(20, '1970-01-01T00:01:00Z')", "nearest times are"),
+        ("diff(3, 21)", "no backup has revision 21"),
         ("changes(2, 5)", "do not have all changes after revision 1 up to 5"),
     ] {
         let error = rows(&cli, &format!("SELECT * FROM {table}")).await.unwrap_err();
