@@ -185,13 +185,14 @@ impl Backups<'_> {
         let written = self
             .write_segment(head, segment, saved.as_ref(), present.as_ref())
             .await?;
+        let confirmed = segment.idle.filter(|_| written.is_none());
         *segment = Segment::after(
             written
                 .as_ref()
                 .map_or(segment.after, |written| written.content.through()),
         );
         let revision = segment.after.0;
-        segment.idle = current.map(|time| Mark { time, revision });
+        segment.idle = current.map(|time| Mark { time, revision }).or(confirmed);
         if let Some(newest) = if written.is_some() { seen } else { segment.idle } {
             tell(newest);
         }

@@ -121,14 +121,16 @@ impl Backups<'_> {
             after: segment.after.0,
             through: segment.through.0,
         };
-        let is_late = segment.seen.is_none();
+        // The heartbeat that has `idle` is deleted for a later one, so a reader that is behind keeps that mark too.
+        let mut marks = segment.marks.clone();
+        segment.seen.into_iter().for_each(|seen| add_mark(&mut marks, seen));
+        marks.splice(..0, segment.idle);
+        let is_late = marks.is_empty();
         let mut manifest = self.manifest(head, content, self.format(self.tenant.cloned(), is_late)?);
         // Users that this login may not read must not count as open by what another writer has saved.
         manifest.needs_login = present.is_none() || LoginNeed::of(users.or(saved)) == LoginNeed::WithUsers;
-        if let Some(seen) = segment.seen {
-            manifest.marks = segment.marks.clone();
-            add_mark(&mut manifest.marks, seen);
-            manifest.marks.splice(..0, segment.idle);
+        if !is_late {
+            manifest.marks = marks;
         }
         let mut progress = Progress {
             through: segment.through,

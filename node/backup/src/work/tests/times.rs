@@ -137,3 +137,42 @@ async fn a_follower_that_ends_saves_what_it_has_read_and_of_a_keyspace_that_serv
         );
     }
 }
+
+#[tokio::test]
+async fn an_idle_time_stays_restorable_although_the_watch_falls_behind_after_it() {
+    let (etcd, storage, time) = (Etcd::new(3), in_memory(""), AtomicU64::new(1_000));
+    let backups = Backups {
+        now: &|| time.load(Ordering::Relaxed),
+        ..backups(&etcd, &storage)
+    };
+    let rhythm = Rhythm {
+        segment: Duration::from_millis(1),
+        full_seconds: u64::MAX,
+    };
+    // Each round that is behind tells the idle time again. After two of them, the watch brings the first of two changes.
+    let rounds = AtomicU64::new(0);
+    let tell = |mark: Mark| {
+        time.store(2_000, Ordering::Relaxed);
+        if mark.time == 2_000 {
+            etcd.change(|history| match rounds.fetch_add(1, Ordering::Relaxed) {
+                0 => {
+                    ["five", "six"].into_iter().for_each(|key| history.put(key, 0));
+                    history.told = Some(0);
+                }
+                1 | 2 => {}
+                _ => history.told = Some(5),
+            });
+        }
+    };
+    let is_written = async {
+        while storage.manifests("orders").await.unwrap().len() < 2 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    let (mut position, turns) = (None, Default::default());
+    tokio::select! {
+        ended = backups.follow(&mut position, &turns, rhythm, &|_| {}, &tell) => panic!("{ended:?}"),
+        written = tokio::time::timeout(Duration::from_secs(60), is_written) => written.unwrap(),
+    }
+    assert_eq!(at(&storage, 1_500).await, Ok(4));
+}
