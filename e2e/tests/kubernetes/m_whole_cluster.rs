@@ -47,16 +47,19 @@ fn layout(cluster: &Cluster<'_>, tenant: u32) -> Value {
     object(cluster, "ShardLayout", &name, &spec)
 }
 
+/// All that [`source`] names.
+pub(crate) fn s3_secret(s3: &S3Server) -> Value {
+    json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s3"}, "stringData": {
+        "AWS_ACCESS_KEY_ID": S3Server::KEY, "AWS_SECRET_ACCESS_KEY": S3Server::KEY,
+        "ca.crt": std::fs::read_to_string(&s3.ca).unwrap(), "key": format!("{:064x}", std::process::id())
+    }})
+}
+
 /// The namespace with its Secret, the cluster and its schedule.
 pub(crate) fn base(cluster: &Cluster<'_>, s3: &S3Server, restore_from: &Value) -> Vec<Value> {
     let core = |kind: &str, name: &str| json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}});
     let mut namespace = core("Namespace", &cluster.namespace);
     namespace["metadata"]["labels"] = json!({"pod-security.kubernetes.io/enforce": "restricted"});
-    let mut secret = core("Secret", "s3");
-    secret["stringData"] = json!({
-        "AWS_ACCESS_KEY_ID": S3Server::KEY, "AWS_SECRET_ACCESS_KEY": S3Server::KEY,
-        "ca.crt": std::fs::read_to_string(&s3.ca).unwrap(), "key": format!("{:064x}", std::process::id())
-    });
     let mut quota = core("ResourceQuota", "memory");
     quota["spec"] = json!({"hard": {"limits.memory": "16Gi"}});
     let spec = json!({
@@ -71,7 +74,7 @@ pub(crate) fn base(cluster: &Cluster<'_>, s3: &S3Server, restore_from: &Value) -
     schedule["timeZone"] = "Asia/Kolkata".into();
     vec![
         namespace,
-        secret,
+        s3_secret(s3),
         quota,
         core("ServiceAccount", "backups"),
         object(cluster, "RaftCluster", &cluster.name, &spec),
@@ -329,7 +332,7 @@ fn wait_covered_but_for(cluster: &Cluster<'_>, keyspace: &str) {
 }
 
 /// Waits until the bucket has a manifest that reaches a revision.
-fn wait_saved(cluster: &Cluster<'_>, s3: &S3Server, keyspace: &str, revision: i64) {
+pub(crate) fn wait_saved(cluster: &Cluster<'_>, s3: &S3Server, keyspace: &str, revision: i64) {
     wait_until(&format!("{keyspace} is saved up to {revision}"), CHANGE_LIMIT, || {
         let listed = s3
             .request(cluster.testbed, "GET", &format!("?prefix={keyspace}"))

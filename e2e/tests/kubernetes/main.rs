@@ -37,6 +37,7 @@ mod m_init_step;
 mod m_lost_data;
 mod m_tutorials;
 mod m_whole_cluster;
+mod moved_backups;
 mod n_pictures;
 mod p_ipv6;
 mod shared_state;
