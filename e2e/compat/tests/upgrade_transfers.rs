@@ -88,6 +88,8 @@ async fn long_a_move_and_a_load_in_place_go_on_through_the_upgrade_of_both_clust
     assert!(refusal.unwrap_err().to_string().contains("finish the upgrade"));
     let (mut import, import_said) = follow(&release, &target, &format!("import {clients} --follow"));
     let line = format!("migrate --keyspace=blue --from={clients} --from-admin={admins} --manual");
+    let refusal = run(&mut command(&Build::Current, &target, &line));
+    assert!(refusal.unwrap_err().to_string().contains("--same-settings"));
     let (mut mover, mover_said) = follow(&release, &target, &line);
 
     let workload = Workload::start(plan(&source)).unwrap();

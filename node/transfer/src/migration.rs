@@ -87,6 +87,8 @@ pub struct MigrationRequest {
     pub target_name: Option<String>,
     /// Follows the source until [`switch`].
     pub is_manual: bool,
+    /// The target has the settings of the source, whose members may be too old to tell them.
+    pub has_same_settings: bool,
     /// The id of an order that is carried out once: the switch spends it, and so does [`cancel`].
     pub order: Option<String>,
     /// For which an etcd is watched after the switch, for writes that stay behind.

@@ -34,6 +34,8 @@ const REPORT: (&str, &str) = ("ALTHING_REPORT", "/dev/termination-log");
 const STATE: (&str, &str) = ("XDG_STATE_HOME", "/state");
 /// Names the writer of backups, whose retention deletes only its own.
 const WRITER: &str = "ALTHING_BACKUP_WRITER";
+/// Says that the operator has compared the specs of a move's clusters. An older image would exit at the flag.
+const SAME_SETTINGS: &str = "ALTHING_SAME_SETTINGS";
 pub(crate) const CERTIFICATES: &str = "/etc/althing-tls";
 const KEY: &str = "/etc/althing-backup";
 const S3_AUTHORITIES: &str = "/etc/althing-s3";
@@ -109,7 +111,7 @@ pub(super) fn job(
     let command = JobCommand {
         work: wanted.work,
         arguments: arguments(wanted, details, cluster, has_tls),
-        variables: variables(details),
+        variables: transfer_variables(details),
         volumes: volumes(wanted, &details.storage, has_tls),
     };
     let mut details = details.clone();
@@ -336,7 +338,12 @@ fn place(storage: &BackupStorage) -> String {
     }
 }
 
+/// The variables of a migration's Job.
 pub(crate) fn variables(details: &Details) -> Vec<EnvVar> {
+    [transfer_variables(details), vec![plain(SAME_SETTINGS, "true")]].concat()
+}
+
+fn transfer_variables(details: &Details) -> Vec<EnvVar> {
     let mut variables = vec![plain(REPORT.0, REPORT.1), plain(STATE.0, STATE.1)];
     variables.extend(details.storage.s3.iter().flat_map(of_s3));
     variables.extend(details.storage.azure.iter().flat_map(of_azure));
@@ -363,7 +370,7 @@ pub(crate) fn login_variables(name: &str, secret: &str) -> [EnvVar; 3] {
     ]
 }
 
-pub(crate) fn plain(name: &str, value: &str) -> EnvVar {
+fn plain(name: &str, value: &str) -> EnvVar {
     EnvVar {
         name: name.to_owned(),
         value: Some(value.to_owned()),
@@ -599,6 +606,11 @@ mod tests {
                 "ALTHING_BACKUP_WRITER=schedule/shop/daily",
             ]
         );
+    }
+
+    #[test]
+    fn a_migration_is_told_that_the_settings_are_compared() {
+        assert!(variables(&Details::default()).contains(&plain("ALTHING_SAME_SETTINGS", "true")));
     }
 
     #[test]

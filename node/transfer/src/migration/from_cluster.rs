@@ -231,7 +231,7 @@ impl Migration<'_> {
                 "the source's client and admin endpoints lead to different keyspaces",
             ));
         }
-        let change = SettingsChange::check(there.settings, here.settings)?;
+        let change = SettingsChange::check(there.settings, here.settings, self.request.has_same_settings)?;
         let (mut request, mut first) = (
             StageRequest::default(),
             layout(&admin, self.request.port, &change).await?,

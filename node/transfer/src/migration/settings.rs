@@ -2,7 +2,6 @@
 
 use althing_admin::KeyspaceRequest;
 use althing_admin::migration::MemberSettings;
-use tracing::warn;
 
 use crate::error::TransferError;
 
@@ -10,14 +9,19 @@ use crate::error::TransferError;
 pub(super) struct SettingsChange(Option<(MemberSettings, MemberSettings)>);
 
 impl SettingsChange {
-    /// Fails if the target gives less.
-    pub(super) fn check(from: Option<MemberSettings>, to: Option<MemberSettings>) -> Result<Self, TransferError> {
+    /// Fails if the target gives less, or nothing says that it does not. `are_same` is a person's or the operator's word.
+    pub(super) fn check(
+        from: Option<MemberSettings>,
+        to: Option<MemberSettings>,
+        are_same: bool,
+    ) -> Result<Self, TransferError> {
         let Some(from) = from else {
-            warn!(
-                "the source's members do not tell their settings before an upgrade\n  \
-                 make sure that the target has the same automatic compaction, and no lower limits for requests"
-            );
-            return Ok(Self(None));
+            return are_same.then_some(Self(None)).ok_or_else(|| {
+                TransferError::refusal(
+                    "the source's members are too old to pass their settings on\n  upgrade the source. Or give the target the same automatic \
+                     compaction and limits for requests, and add --same-settings",
+                )
+            });
         };
         let to = to.ok_or_else(|| {
             TransferError::refusal(
@@ -68,8 +72,21 @@ mod tests {
     }
 
     #[test]
+    fn a_source_that_does_not_tell_its_settings_needs_the_word_that_they_are_the_same() {
+        let check = |are_same| SettingsChange::check(None, members(2_000, 128), are_same);
+        assert!(check(false).err().unwrap().to_string().contains("--same-settings"));
+        assert!(check(true).is_ok());
+    }
+
+    #[test]
     fn a_target_that_gives_less_is_refused_with_the_way_on() {
-        let refusal = |to| Some(SettingsChange::check(members(2_000, 1_000), to).err()?.to_string());
+        let refusal = |to| {
+            Some(
+                SettingsChange::check(members(2_000, 1_000), to, true)
+                    .err()?
+                    .to_string(),
+            )
+        };
         assert_eq!(refusal(members(2_000, 1_001)), None);
         for (to, way) in [
             (members(2_000, 128), "--max-txn-ops, from 128 to 1000"),

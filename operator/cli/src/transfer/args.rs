@@ -293,6 +293,9 @@ pub(crate) struct Migrate {
     /// The name by which the source refers to the target afterwards [default: --cluster, or its id]
     #[arg(long, value_name = "NAME")]
     pub(crate) target_name: Option<String>,
+    /// State that the target has the source's automatic compaction and limits for requests, which members of 0.1.1 do not tell
+    #[arg(long, env = "ALTHING_SAME_SETTINGS")]
+    pub(crate) same_settings: bool,
     /// Follow the source until `althing migrate --switch`
     #[arg(long)]
     pub(crate) manual: bool,

@@ -239,6 +239,7 @@ impl Migrate {
             port: self.port,
             target_name: self.target_name.clone().or_else(|| self.members.cluster.clone()),
             is_manual: self.manual,
+            has_same_settings: self.same_settings,
             order: self.order.clone(),
             watch_source: Duration::from_secs(self.watch_source),
         }
