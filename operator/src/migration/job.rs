@@ -3,7 +3,6 @@
 use althing_crds::{EtcdMigrationSource, KeyspaceMigration, RaftCluster, TlsMode, names};
 use althing_plan::backup::run::Work;
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::EnvVar;
 use kube::{Resource, ResourceExt};
 use serde_json::json;
 
@@ -136,12 +135,6 @@ pub(super) fn build(
         let source = source.ok_or("the source was deleted during the switch, so only a person can decide it: see docs/operate/move-tenants.md")?;
         let url = add_cluster(&mut command, "from-", SOURCE_CERTIFICATES, source);
         command.arguments.push(format!("--from={url}"));
-        // The operator has compared the specs. A variable, because an older image exits at an unknown flag.
-        command.variables.push(EnvVar {
-            name: "ALTHING_SAME_SETTINGS".to_owned(),
-            value: Some("true".to_owned()),
-            value_from: None,
-        });
         details
             .pod_template
             .labels
