@@ -98,7 +98,7 @@ fn issue(
     let mut params = CertificateParams::new(advertised.chain(bound).collect::<Vec<_>>())?;
     params.distinguished_name.push(DnType::CommonName, config.name.as_str());
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let certificate = match issuer {
         Some(issuer) => params.signed_by(&key, issuer)?,
         None => params.self_signed(&key)?,
