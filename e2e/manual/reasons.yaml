@@ -113,7 +113,7 @@ sections:
       BackedUp NoBackup: The schedule has a complete full backup, or none yet. In `KeyspacesCovered`, the same of every keyspace. For a move, nothing would save the tenant at its target.
       Idle: The schedule has no run in progress.
       Restoring RestoreFailed: A restore is under way, or fails; for a layout also that of its cluster. Clients are refused.
-      SharedLocation: Another cluster writes to the schedule's storage too. Give the copy another folder.
+      SharedLocation: Another cluster saves the same tenants to the schedule's storage. Give the copy another folder.
       BackupFailed FollowFailed TestFailed: The schedule's full backup, continuous backup or restore test failed.
   - title: KeyspaceMigration
     names:

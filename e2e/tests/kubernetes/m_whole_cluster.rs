@@ -284,6 +284,7 @@ fn long_a_rehearsal_in_the_same_folder_is_never_restored_unasked() {
             .matches("<Key>")
             .count()
     };
+    let purged = production.kubectl(&["get", "shardlayout/t2", "-o=jsonpath={.status.tenantUID}"]);
     let before = indexes();
     production.edit_object(
         "shardlayout/t2",
@@ -305,6 +306,8 @@ fn long_a_rehearsal_in_the_same_folder_is_never_restored_unasked() {
     restored.edit(&json!({"restoreFrom": {"history": id}}));
     restored.wait_ready(3, CHANGE_LIMIT);
     restored.files = Some(restored.client_files());
+    wait_degraded(&restored, "shardlayout/t2", "RestoreFailed");
+    restored.edit_object("shardlayout/t2", &json!({"tenantUID": purged}));
     for (tenant, value) in (0..).zip(["production", "production's last", "production"]) {
         let args = ["get", "/k", "--print-value-only"];
         let found = insist("a read", || {
