@@ -136,6 +136,10 @@ struct History {
     told: Option<i64>,
     /// The last revision that a watch has got.
     sent: i64,
+    /// Pages wait while it holds.
+    is_stalled: bool,
+    /// How often the revision was asked for meanwhile.
+    stalled_heads: u32,
     /// Tells clusters apart.
     cluster: u64,
     /// The id of a cluster that takes the address when the users are read next.
@@ -212,7 +216,8 @@ impl Etcd {
 #[async_trait]
 impl Source for Etcd {
     async fn head(&self) -> Result<Head, BackupError> {
-        let history = self.0.lock();
+        let mut history = self.0.lock();
+        history.stalled_heads += u32::from(history.is_stalled);
         Ok(Head {
             cluster: format!("{:016x}", history.cluster),
             keyspace_id: history.keyspace_id,
@@ -226,6 +231,9 @@ impl Source for Etcd {
     }
 
     async fn page(&self, at: Revision, after: Option<&Bytes>) -> Result<Page, BackupError> {
+        while self.0.lock().is_stalled {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
         let mut history = self.0.lock();
         if history.busy > 0 {
             history.busy -= 1;

@@ -1,6 +1,6 @@
 //! Writes what changes, on and on.
 
-use super::segment::{End, Segment};
+use super::segment::{End, MARK_SECONDS, Segment};
 use super::{Backups, FullBackupTurns, Stored, is_due};
 use crate::catalog::{self, made};
 use crate::manifest::Mark;
@@ -8,6 +8,9 @@ use crate::source::{ChangeStream, Head};
 use crate::{BackupError, LoginNeed, Revision, Users};
 use std::time::Duration;
 use tokio::time::Instant;
+
+/// Marks that are taken during one full backup: those of three hours.
+const SAMPLES_MAX: usize = 3_600;
 
 /// When a backup that goes on and on does what.
 #[derive(Clone, Copy, Debug)]
@@ -106,6 +109,29 @@ impl Backups<'_> {
         catalog::newest_full(stored.of(self.writer)).map_or(0, made)
     }
 
+    /// Writes all keys, and returns their revision. No change is read meanwhile, so it asks the keyspace for the times of its revisions.
+    async fn timed_full(
+        &self,
+        stored: &mut Stored,
+        rhythm: Rhythm,
+        marks: &mut Vec<Mark>,
+    ) -> Result<Revision, BackupError> {
+        let sample = async {
+            while marks.len() < SAMPLES_MAX {
+                tokio::time::sleep(rhythm.segment.min(Duration::from_secs(MARK_SECONDS))).await;
+                if let Ok(head) = self.source.head().await {
+                    let (time, revision) = ((self.now)(), head.revision.0);
+                    marks.push(Mark { time, revision });
+                }
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            full = self.full(stored) => Ok(full?.content.through()),
+            never = sample => never,
+        }
+    }
+
     async fn follow_changes(
         &self,
         position: &mut Option<FollowerPosition>,
@@ -117,13 +143,19 @@ impl Backups<'_> {
         let mut stored = self.stored().await?;
         stored.unreadable.iter().for_each(|backup| warn(&backup.to_string()));
         let head = self.source.head().await?;
+        let mut segment = Segment::after(Revision(0));
         let after = match self.end(&stored, &head) {
             Some(after) => after,
-            None => turns.run(self.full(&mut stored)).await?.content.through(),
+            None => {
+                turns
+                    .run(self.timed_full(&mut stored, rhythm, &mut segment.sampled))
+                    .await?
+            }
         };
+        (segment.after, segment.through) = (after, after);
         let position = position.insert(FollowerPosition {
             stream: self.source.changes(after).await?,
-            segment: Segment::after(after),
+            segment,
             saved: self.saved_users(&stored).await,
             all_through: after,
             known: head.revision,
@@ -140,7 +172,9 @@ impl Backups<'_> {
             if is_due(last_full, rhythm.full_seconds, (self.now)()) && turns.has_room() {
                 let full = async {
                     let mut stored = self.stored().await?;
-                    position.all_through = self.full(&mut stored).await?.content.through();
+                    position.all_through = self
+                        .timed_full(&mut stored, rhythm, &mut position.segment.sampled)
+                        .await?;
                     Ok::<_, BackupError>(stored)
                 };
                 let stored = turns.run(full).await?;
@@ -185,12 +219,15 @@ impl Backups<'_> {
         let written = self
             .write_segment(head, segment, saved.as_ref(), present.as_ref())
             .await?;
+        let mut sampled = std::mem::take(&mut segment.sampled);
+        sampled.retain(|mark| mark.revision > reached.0);
         let confirmed = segment.idle.filter(|_| written.is_none());
         *segment = Segment::after(
             written
                 .as_ref()
                 .map_or(segment.after, |written| written.content.through()),
         );
+        segment.sampled = sampled;
         let revision = segment.after.0;
         segment.idle = current.map(|time| Mark { time, revision }).or(confirmed);
         if let Some(newest) = if written.is_some() { seen } else { segment.idle } {

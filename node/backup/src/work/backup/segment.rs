@@ -9,7 +9,7 @@ use crate::{BackupError, Change, LoadBatch, LoginNeed, OBJECT_BYTES, Revision, U
 use tokio::time::Instant;
 
 /// Seconds between two marks of a segment: how exactly a time can be restored. The rest of the allowed gap is for delays.
-const MARK_SECONDS: u64 = MARK_GAP_SECONDS_MAX - 2;
+pub(super) const MARK_SECONDS: u64 = MARK_GAP_SECONDS_MAX - 2;
 
 /// Changes of a segment to be.
 pub(super) struct Segment {
@@ -18,6 +18,8 @@ pub(super) struct Segment {
     pub(super) through: Revision,
     /// Until when nothing had changed after the segment before.
     pub(super) idle: Option<Mark>,
+    /// From before the reader went on, of this segment and later ones: the keyspace was asked during a full backup.
+    pub(super) sampled: Vec<Mark>,
     /// None while the reader is behind: the time at which it reads a change then says nothing.
     marks: Vec<Mark>,
     /// The newest mark, which `marks` may lack.
@@ -51,6 +53,7 @@ impl Segment {
             after,
             through: after,
             idle: None,
+            sampled: Vec::new(),
             marks: Vec::new(),
             seen: None,
             changed_at: None,
@@ -124,7 +127,8 @@ impl Backups<'_> {
         // The heartbeat that has `idle` is deleted for a later one, so a reader that is behind keeps that mark too.
         let mut marks = segment.marks.clone();
         segment.seen.into_iter().for_each(|seen| add_mark(&mut marks, seen));
-        marks.splice(..0, segment.idle);
+        let sampled = segment.sampled.iter().filter(|mark| mark.revision <= segment.through.0);
+        marks.splice(..0, segment.idle.into_iter().chain(sampled.copied()));
         let is_late = marks.is_empty();
         let mut manifest = self.manifest(head, content, self.format(self.tenant.cloned(), is_late)?);
         // Users that this login may not read must not count as open by what another writer has saved.

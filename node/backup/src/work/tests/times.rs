@@ -176,3 +176,37 @@ async fn an_idle_time_stays_restorable_although_the_watch_falls_behind_after_it(
     }
     assert_eq!(at(&storage, 1_500).await, Ok(4));
 }
+
+#[tokio::test]
+async fn changes_during_a_followers_full_backup_have_their_times() {
+    let (etcd, storage, time) = (Etcd::new(3), in_memory(""), AtomicU64::new(1_000));
+    let backups = Backups {
+        now: &|| time.load(Ordering::Relaxed),
+        ..backups(&etcd, &storage)
+    };
+    let rhythm = Rhythm {
+        segment: Duration::from_millis(1),
+        full_seconds: u64::MAX,
+    };
+    etcd.change(|history| history.is_stalled = true);
+    let steps = async {
+        for now in [1_004, 1_008, 1_012, 1_016] {
+            // More often than the full backup itself asks.
+            etcd.change(|history| history.stalled_heads = 0);
+            while etcd.0.lock().stalled_heads < 8 {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            etcd.change(|history| history.put("busy", 0));
+            time.store(now, Ordering::Relaxed);
+        }
+        etcd.change(|history| history.is_stalled = false);
+        while at(&storage, 1_016).await != Ok(8) {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    tokio::select! {
+        ended = follow(&backups, rhythm) => panic!("{ended:?}"),
+        done = tokio::time::timeout(Duration::from_secs(60), steps) => done.unwrap(),
+    }
+    assert_eq!((at(&storage, 1_005).await, at(&storage, 1_009).await), (Ok(5), Ok(6)));
+}
