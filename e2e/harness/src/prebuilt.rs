@@ -59,7 +59,8 @@ pub(crate) const HELM: Prebuilt = Prebuilt::conda("helm", "4.2.0", &["kubernetes
 /// Statically linked, as its image requires.
 pub(crate) const COREDNS: Prebuilt = Prebuilt::conda("coredns", "1.8.4", &["coredns"], &["bin/coredns"]);
 pub(crate) const OLD_ETCDCTL: Prebuilt = Prebuilt::conda("etcdctl", "3.4.16", &["etcd"], &["bin/etcdctl"]);
-pub(crate) const MINIO: Prebuilt = Prebuilt::conda("minio", "2025.01.20.14.49.07", &["minio-server"], &["bin/minio"]);
+/// A real S3 server.
+pub const MINIO: Prebuilt = Prebuilt::conda("minio", "2025.01.20.14.49.07", &["minio-server"], &["bin/minio"]);
 pub(crate) const CONTAINERD: Prebuilt = Prebuilt::debian(
     "containerd",
     "1.6.20",

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use althing_harness::command::{self, run_inherited};
-use althing_harness::paths;
+use althing_harness::{paths, prebuilt};
 use clap::ValueEnum;
 
 use super::{Check, CheckResult, CheckRun, Suite, cargo, product};
@@ -25,6 +25,8 @@ pub(crate) enum Part {
     Tenants,
     /// The same for 100 sequences of moves between two clusters
     Migrations,
+    /// 200 sequences of backups to a real S3 server, with outages and an expiry rule
+    Backups,
     /// etcd's clients, flags and data directories, and kube-apiserver's tests of its storage
     Etcd,
     /// Applications that keep their state in etcd
@@ -62,6 +64,7 @@ impl Part {
             Self::Upgrades => UPGRADES,
             Self::Tenants => TENANTS,
             Self::Migrations => MIGRATIONS,
+            Self::Backups => BACKUPS,
             Self::Etcd => ETCD,
             Self::Applications => APPLICATIONS,
             Self::Search => SEARCH,
@@ -103,6 +106,16 @@ const TENANTS: &[Check] = &[Check::tests(
 const MIGRATIONS: &[Check] = &[Check::tests(
     "migration-search",
     Suite::Ignored("binary_id(althing-e2e::tenants) & LONG & test(/^migrations::/)"),
+)];
+
+const BACKUPS: &[Check] = &[Check::tests_with(
+    "backup-search",
+    Suite::Ignored("binary_id(althing-transfer::backup_search)"),
+    |run, suite| {
+        let mut runner = suite.runner()?;
+        runner.env("MINIO", prebuilt::MINIO.path("minio")?);
+        run.run_tests(runner)
+    },
 )];
 
 const ETCD: &[Check] = &[

@@ -51,7 +51,7 @@ impl Suite {
     }
 
     /// The command that runs it. It fails if the suite is empty.
-    fn runner(self) -> althing_harness::Result<Command> {
+    pub(super) fn runner(self) -> althing_harness::Result<Command> {
         test_build::build(Packages::Workspace)?;
         let mut nextest = nextest::command("run", Packages::Workspace)?;
         nextest.args(["--run-ignored", self.run_ignored(), "-E", &self.filterset()?]);
