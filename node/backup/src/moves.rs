@@ -1,10 +1,10 @@
 //! A tenant that moves is saved by one cluster after another. The revisions at which it has arrived divide its backups, so a restore
 //! never has to choose between those before and after a move.
 
-use crate::catalog::Point;
+use crate::catalog::{MARK_GAP_SECONDS_MAX, Point, plan_restore};
 use crate::manifest::Manifest;
 use crate::storage::Storage;
-use crate::{BackupError, Revision};
+use crate::{BackupError, Revision, heartbeats};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 
@@ -33,15 +33,15 @@ pub(crate) async fn read(storage: &Storage, folder: &str, backups: &[Manifest]) 
     Ok(moves)
 }
 
-/// Leaves out the backups that a move separates from the point.
+/// Leaves out the backups that a move separates from the point. Returns when those of the next home begin.
 pub(crate) async fn narrow(
     storage: &Storage,
     folder: &str,
     backups: &mut Vec<Manifest>,
     point: Point,
-) -> Result<(), BackupError> {
+) -> Result<Option<u64>, BackupError> {
     if backups.iter().all(|backup| backup.cluster == backups[0].cluster) {
-        return Ok(());
+        return Ok(None);
     }
     let moves = read(storage, folder, backups).await?;
     let is_made = |backup: &&Manifest| match point {
@@ -52,11 +52,33 @@ pub(crate) async fn narrow(
         Point::Revision(revision) => Some(revision),
         Point::Latest | Point::Time(_) => backups.iter().filter(is_made).map(|made| made.content.through()).max(),
     };
-    if let Some(wanted) = wanted {
-        let moves_until = |revision: Revision| moves.range(..=revision.0).count();
-        backups.retain(|backup| moves_until(backup.content.through()) == moves_until(wanted));
+    let Some(wanted) = wanted else { return Ok(None) };
+    let moves_until = |revision: Revision| moves.range(..=revision.0).count();
+    let next_home = backups
+        .iter()
+        .filter(|backup| moves_until(backup.content.through()) == moves_until(wanted) + 1);
+    let arrival = next_home.filter_map(|backup| Some(backup.marks.first()?.time)).min();
+    backups.retain(|backup| moves_until(backup.content.through()) == moves_until(wanted));
+    Ok(arrival)
+}
+
+/// As [`heartbeats::resolve`], for the backups of a home that the tenant may have left. The seconds between their end and the `arrival`
+/// in the next home's are restored as that end, if they are no more than between two marks of one cluster.
+pub(crate) async fn resolve(
+    storage: &Storage,
+    backups: &[Manifest],
+    point: Point,
+    arrival: Option<u64>,
+) -> Result<Point, BackupError> {
+    if let (Point::Time(asked), Some(arrival)) = (point, arrival) {
+        for time in (arrival.saturating_sub(MARK_GAP_SECONDS_MAX)..=asked.min(arrival)).rev() {
+            let point = heartbeats::resolve(storage, backups, Point::Time(time)).await?;
+            if plan_restore(backups, point).is_ok() {
+                return Ok(point);
+            }
+        }
     }
-    Ok(())
+    heartbeats::resolve(storage, backups, point).await
 }
 
 #[cfg(test)]
@@ -92,6 +114,17 @@ mod tests {
             narrow(&storage, "blue", &mut backups, point).await.unwrap();
             let left = Vec::from_iter(backups.iter().map(|backup| backup.content.through().0));
             assert_eq!(left, expected, "{point:?}");
+        }
+        for (left, asked, expected) in [(995, 999, 995), (995, 995, 995), (994, 999, 999), (995, 990, 990)] {
+            let mut backups = Vec::from([("a", 7), ("b", 100), ("a", 200)].map(backup));
+            backups[0].marks[0].time = left;
+            let arrival = narrow(&storage, "blue", &mut backups, Point::Time(999)).await.unwrap();
+            let point = resolve(&storage, &backups, Point::Time(asked), arrival).await.unwrap();
+            assert_eq!(
+                (arrival, point),
+                (Some(1_000), Point::Time(expected)),
+                "{left}, {asked}"
+            );
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::manifest::{Content, Manifest, ObjectRecord};
 use crate::source::ENDED_TTL;
 use crate::source::prefix::KeyPrefix;
 use crate::storage::Storage;
-use crate::{BackupError, Change, LeaseId, LeaseRow, LoadBatch, LoginNeed, Revision, Target, Users, heartbeats};
+use crate::{BackupError, Change, LeaseId, LeaseRow, LoadBatch, LoginNeed, Revision, Target, Users, moves};
 use althing_kv::load::revision_after;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -86,6 +86,8 @@ struct ChosenBackups {
     manifests: Vec<Manifest>,
     /// The newest revision of any cluster.
     newest: Option<Revision>,
+    /// When the backups of the tenant's next home begin.
+    arrival: Option<u64>,
 }
 
 impl Restore<'_> {
@@ -104,9 +106,10 @@ impl Restore<'_> {
                 .clusters
                 .is_none_or(|clusters| clusters.contains(&backup.cluster))
         });
-        if options.history.is_none() {
-            crate::moves::narrow(self.storage, self.keyspace, &mut all, point).await?;
-        }
+        let arrival = match options.history {
+            None => moves::narrow(self.storage, self.keyspace, &mut all, point).await?,
+            Some(_) => None,
+        };
         let of = |cluster: &str| Vec::from_iter(all.iter().filter(|backup| backup.cluster == cluster).cloned());
         let resumed = place.and_then(|place| all.iter().find(|backup| backup.folder() == place.full));
         let mut histories = Histories::of(&all);
@@ -123,7 +126,7 @@ impl Restore<'_> {
             }
         };
         let manifests = cluster.map(|cluster| of(&cluster)).unwrap_or_default();
-        let point = heartbeats::resolve(self.storage, &manifests, point).await?;
+        let point = moves::resolve(self.storage, &manifests, point, arrival).await?;
         if let Ok(plan) = plan_restore(&manifests, point) {
             // A later history begins far ahead.
             let end = manifests.last().map(|last| last.content.through());
@@ -134,9 +137,14 @@ impl Restore<'_> {
             });
         }
         let newest = ends.last().copied();
-        unreadable
-            .pop()
-            .map_or(Ok(ChosenBackups { manifests, newest }), |backup| Err(backup.error))
+        unreadable.pop().map_or(
+            Ok(ChosenBackups {
+                manifests,
+                newest,
+                arrival,
+            }),
+            |backup| Err(backup.error),
+        )
     }
 
     async fn choose_whole(
@@ -160,8 +168,8 @@ impl Restore<'_> {
     /// # Errors
     /// As [`Self::run`], but for those of keys and of the keyspace. `Unfit` if no key has the prefix, or a neighbour's has.
     pub async fn find(&self, point: Point, options: RestoreOptions<'_>) -> Result<(String, LoginNeed), BackupError> {
-        let manifests = self.choose_whole(point, None, options).await?.manifests;
-        let point = heartbeats::resolve(self.storage, &manifests, point).await?;
+        let ChosenBackups { manifests, arrival, .. } = self.choose_whole(point, None, options).await?;
+        let point = moves::resolve(self.storage, &manifests, point, arrival).await?;
         let plan = plan_with_keys(&manifests, point, self.keys)?;
         let mut need = LoginNeed::of(self.users(&plan).await?.as_ref());
         if need == LoginNeed::Open && self.may_be_after_auth_enable(&manifests, &plan).await {
@@ -286,8 +294,12 @@ impl Restore<'_> {
         target: &dyn Target,
         options: RestoreOptions<'_>,
     ) -> Result<(Restored, String), BackupError> {
-        let ChosenBackups { mut manifests, newest } = self.choose_whole(point, place.as_ref(), options).await?;
-        let point = heartbeats::resolve(self.storage, &manifests, point).await?;
+        let ChosenBackups {
+            mut manifests,
+            newest,
+            arrival,
+        } = self.choose_whole(point, place.as_ref(), options).await?;
+        let point = moves::resolve(self.storage, &manifests, point, arrival).await?;
         // The users of the revision may be later ones by now than those of the time that was asked for.
         let users_then = match (&place, point) {
             (Some(_), Point::Time(_)) => self.users(&plan_with_keys(&manifests, point, self.keys)?).await?,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use althing_admin::DEFAULT_KEYSPACE;
 use althing_admin::KeyspaceRequest;
+use althing_admin::migration::DeparturePhase;
 use althing_admin::tenants::{TenantInfo, TenantList, TenantPhase};
 use althing_admin::transfer::TransferReport;
 use althing_backup::cluster_index::{ClusterIndex, IndexedKeyspace};
@@ -16,6 +17,7 @@ use althing_backup::source::Source;
 use althing_backup::target::admin::AdminTarget;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::follower::{FollowerRun, note_fault};
@@ -26,8 +28,12 @@ use super::{BackupRun, BackupScope, now, total};
 use crate::endpoints::Endpoints;
 use crate::error::TransferError;
 
-/// How soon a follower notices a new keyspace, and tries a failed one again.
-const LIST_INTERVAL: Duration = Duration::from_secs(5);
+/// How soon a follower notices a keyspace that comes or goes. Around a move, the delays at both ends and the switch must fit between two marks.
+const LIST_INTERVAL: Duration = Duration::from_secs(1);
+/// After so many lists it looks at the layouts.
+const LISTS_PER_INDEX: u32 = 5;
+/// How soon it tries a failed keyspace again.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// A follower that lasts for so many segments works. Storage that only refuses writes lets it start.
 const STABLE_SEGMENTS: u32 = 3;
 /// Seconds between two looks of a follower at the index, if nothing changes. It is written again when it is a day old.
@@ -256,8 +262,37 @@ async fn follow_keyspace(follower: &FollowerRun<'_>, endpoints: Endpoints, id: u
                 status.state().failures.insert(id, failure);
             }
         }
-        left.unless(tokio::time::sleep(LIST_INTERVAL)).await;
+        left.unless(tokio::time::sleep(RETRY_PAUSE)).await;
     }
+    status.state().last_listed.remove(&id);
+}
+
+/// The tenants, as soon as there is one to follow that is not among `ids`. `None`: none has come, and the index is due.
+async fn newcomers(
+    cluster: &AdminTarget,
+    status: &FollowerStatus,
+    ids: &BTreeSet<u32>,
+) -> Result<Option<Vec<TenantInfo>>, TransferError> {
+    for _ in 0..LISTS_PER_INDEX {
+        tokio::time::sleep(LIST_INTERVAL).await;
+        let (asked, list) = (now(), present(cluster).await?);
+        let loaded = list
+            .tenants
+            .iter()
+            .filter(|tenant| tenant.phase != TenantPhase::Loading);
+        let (known, new): (Vec<u32>, Vec<u32>) =
+            loaded.map(|tenant| tenant.keyspace_id).partition(|id| ids.contains(id));
+        let has_left = |id: &u32| {
+            let mut departures = list.departures.iter();
+            departures.any(|left| left.keyspace_id == *id && left.phase != DeparturePhase::Frozen)
+        };
+        let present = known.into_iter().filter(|id| !has_left(id));
+        status.state().last_listed.extend(present.map(|id| (id, asked)));
+        if !new.is_empty() {
+            return Ok(Some(list.tenants));
+        }
+    }
+    Ok(None)
 }
 
 /// Follows all keyspaces, also those that come later, until it is stopped.
@@ -269,7 +304,7 @@ pub(super) async fn follow(follower: &FollowerRun<'_>, endpoints: &Endpoints) ->
     let Some(list) = stop.unless(present(&cluster)).await else {
         return Ok(());
     };
-    let (mut tenants, mut indexed) = (list?.tenants, None);
+    let (mut tenants, mut indexed, mut looked) = (list?.tenants, None, Instant::now());
     loop {
         tenants.retain(|tenant| tenant.phase != TenantPhase::Loading);
         let ids = BTreeSet::from_iter(tenants.iter().map(|tenant| tenant.keyspace_id));
@@ -288,7 +323,13 @@ pub(super) async fn follow(follower: &FollowerRun<'_>, endpoints: &Endpoints) ->
             });
         }
         let list = async {
-            tokio::time::sleep(LIST_INTERVAL).await;
+            // Tenants that come each second must not put off the index.
+            if let Some(tenants) = newcomers(&cluster, status, &ids).await?
+                && looked.elapsed() < LIST_INTERVAL * LISTS_PER_INDEX * 2
+            {
+                return Ok(tenants);
+            }
+            looked = Instant::now();
             let (listed, layouts) = with_layouts(&cluster).await?;
             let saved = BTreeSet::from_iter(status.state().saved.keys().copied());
             let uids = uids(status, &saved, &listed);

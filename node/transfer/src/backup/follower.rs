@@ -222,8 +222,9 @@ impl FollowerRun<'_> {
         let Ok(Some(fate)) = timeout(SUCCESSOR_WAIT, fate(endpoints, &connected)).await else {
             return Ok(ended.unwrap_or(Ok(()))?);
         };
+        let last_listed = status.state().last_listed.get(&id).copied();
         if let (Fate::Swapped(need), Some(position)) = (fate, position)
-            && let Some(last) = backups.save_read(position, need).await?
+            && let Some(last) = backups.save_read(position, need, last_listed).await?
         {
             saved(last);
         }

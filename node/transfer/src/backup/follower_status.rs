@@ -24,6 +24,8 @@ pub(super) struct FollowerState {
     pub(super) until: BTreeMap<u32, u64>,
     /// When its oldest backup was made.
     pub(super) from: BTreeMap<u32, u64>,
+    /// When the cluster has last listed each as its tenant's, for as long as its follower runs.
+    pub(super) last_listed: BTreeMap<u32, u64>,
     /// Id of the cluster, once a keyspace has told it.
     pub(super) cluster: String,
     /// Why one keeps failing.

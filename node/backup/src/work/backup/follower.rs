@@ -77,7 +77,8 @@ impl Backups<'_> {
     }
 
     /// Ends a follower of a keyspace that a rollback or a move has taken away: saves the changes that it has read. `need` is that of the
-    /// keys now, which no swap has lowered. Returns the newest saved point, if it knows one.
+    /// keys now, which no swap has lowered. At the time `last_listed`, it had not been taken away yet. Returns the newest saved point,
+    /// if it knows one.
     ///
     /// # Errors
     /// If the storage cannot be written.
@@ -85,14 +86,19 @@ impl Backups<'_> {
         &self,
         mut position: FollowerPosition,
         need: LoginNeed,
+        last_listed: Option<u64>,
     ) -> Result<Option<Mark>, BackupError> {
-        position.segment.end_at_last_change();
+        position.segment.end_at_last_change(last_listed);
         let saved = position.saved.as_ref();
         let present = saved.filter(|_| need == LoginNeed::Open);
         let written = self
             .write_segment(&position.head, &position.segment, saved, present)
             .await?;
-        Ok(written.and(position.segment.seen))
+        let newest = [
+            position.segment.seen,
+            position.segment.idle.filter(|_| written.is_none()),
+        ];
+        Ok(newest.into_iter().flatten().max_by_key(|mark| mark.time))
     }
 
     /// When the oldest full backup of a cluster was made, without those of other writers: their changes may be missing.

@@ -60,12 +60,15 @@ impl Segment {
         }
     }
 
-    /// Forgets later progress. A keyspace that has handed its tenant over goes on saying that nothing changes.
-    pub(super) fn end_at_last_change(&mut self) {
+    /// Forgets progress after the last change and after the keyspace was `last_listed`. One that has handed its tenant over goes on saying
+    /// that nothing changes.
+    pub(super) fn end_at_last_change(&mut self, last_listed: Option<u64>) {
+        let is_timed = self.batch.changes.is_empty() || self.changed_at.is_some();
+        let unchanged_until = self.seen.filter(|_| is_timed).map(|seen| seen.time).min(last_listed);
         self.through = self.batch.changes.last().map_or(self.after, Change::revision);
         self.marks.retain(|mark| mark.revision < self.through.0);
         let revision = self.through.0;
-        self.seen = self.changed_at.map(|time| Mark { time, revision });
+        self.seen = self.changed_at.max(unchanged_until).map(|time| Mark { time, revision });
     }
 }
 
@@ -150,5 +153,23 @@ impl Backups<'_> {
         self.write_manifest(&manifest).await?;
         (self.report)(progress);
         Ok(Some(manifest))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_keyspace_that_has_left_was_unchanged_for_as_long_as_it_was_both_listed_and_watched() {
+        for (watched, last_listed, expected) in [(50, Some(40), Some(40)), (30, Some(40), Some(30)), (50, None, None)] {
+            let mut segment = Segment::after(Revision(7));
+            segment.seen = Some(Mark {
+                time: watched,
+                revision: 9,
+            });
+            segment.end_at_last_change(last_listed);
+            assert_eq!(segment.seen, expected.map(|time| Mark { time, revision: 7 }));
+        }
     }
 }

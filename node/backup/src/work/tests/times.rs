@@ -127,7 +127,7 @@ async fn a_follower_that_ends_saves_what_it_has_read_and_of_a_keyspace_that_serv
         etcd.change(|history| history.put("unread", 0));
         let saved = match need {
             None => backups.save_rest(position.unwrap()).await.unwrap(),
-            Some(need) => backups.save_read(position.unwrap(), need).await.unwrap().unwrap(),
+            Some(need) => backups.save_read(position.unwrap(), need, None).await.unwrap().unwrap(),
         };
         assert_eq!((saved.revision, at(&storage, saved.time).await), (through, Ok(through)));
         let restore = reader(&storage, "orders");
