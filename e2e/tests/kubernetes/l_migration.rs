@@ -229,7 +229,12 @@ fn a_kube_apiserver_with_200_mib_moves_after_a_rotation_and_returns_without_a_re
             first.kubectl(&["get", "keyspacemigrations"])
         );
         if is_first {
-            times.push(("during", switched_at(&acknowledged, began) - PRECISION));
+            let switched = switched_at(&acknowledged, began);
+            times.extend([
+                ("during", switched - PRECISION),
+                ("switch", switched - Duration::from_secs(1)),
+                ("arrived", switched + PRECISION),
+            ]);
         }
         apply(&first, [layout(&first, "t0")]);
         first.wait_layout("t0", 1);
