@@ -119,7 +119,11 @@ impl Sequence {
                     .for_each(|time| self.promises.add(promise(time, ground)));
             }
             let is_healthy = report.keyspace_ids.contains(id) && progress.failure.is_none();
-            if let Some(until) = report.until.filter(|_| is_healthy && saver.only.is_none()) {
+            // The clock may have jumped over a time between two looks of this keyspace's follower, and up to its next change.
+            let tenant = &self.tenants[self.keyspaces[&(saver.site, *id)]];
+            let last_change = progress.until.and_then(|own| tenant.unchanged_since(own));
+            let is_promised = is_healthy && saver.only.is_none() && last_change <= report.until;
+            if let Some(until) = report.until.filter(|_| is_promised) {
                 self.promises.add_if_saved(promise(until, Ground::FollowerOfAll));
             }
         }

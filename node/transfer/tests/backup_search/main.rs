@@ -40,7 +40,7 @@ const LIMIT: Duration = Duration::from_secs(120);
 const SEQUENCE_LIMIT: Duration = Duration::from_secs(900);
 const POLL: Duration = Duration::from_millis(100);
 const FULL_SEQUENCES: u64 = 200;
-const FULL_STEPS: usize = 16;
+const FULL_STEPS: usize = 18;
 /// A sequence waits for most of its time.
 const SEQUENCES_PER_CPU: usize = 4;
 /// Begins the lines by which a sequence tells what has happened.

@@ -63,7 +63,7 @@ pub(crate) enum Action {
 }
 
 pub(crate) const ACTIONS: [(Action, u32); 23] = [
-    (Action::Write, 24),
+    (Action::Write, 14),
     (Action::ChangeLeases, 4),
     (Action::Full(Schedule::TwoDays), 7),
     (Action::Full(Schedule::KeepTwo), 9),
@@ -193,13 +193,26 @@ impl Plan {
     pub(crate) fn draw(seed: u64, length: usize) -> Self {
         let dice = &mut StdRng::seed_from_u64(seed);
         let has_expiry_rule = dice.random_bool(0.5);
-        let steps = (0..length).map(|number| {
-            let (drawn, _) = ACTIONS.choose_weighted(dice, |(_, weight)| *weight).unwrap();
-            Step::draw(dice, if number == 0 { Action::Write } else { *drawn })
-        });
-        Self {
-            steps: steps.collect(),
-            has_expiry_rule,
+        let (mut steps, mut last_backup) = (Vec::new(), None);
+        while steps.len() < length {
+            let (mut action, _) = *ACTIONS.choose_weighted(dice, |(_, weight)| *weight).unwrap();
+            let is_backup = matches!(action, Action::Full(_) | Action::Changes(_));
+            // A run does most when it follows its own writer's last one, and a change.
+            if is_backup {
+                action = last_backup.filter(|_| dice.random_bool(0.5)).unwrap_or(action);
+                last_backup = Some(action);
+            }
+            let step = Step::draw(dice, action);
+            if is_backup && dice.random_bool(0.6) {
+                let write = Step::draw(dice, Action::Write);
+                steps.push(Step {
+                    name: step.name,
+                    ..write
+                });
+            }
+            steps.push(step);
         }
+        steps.truncate(length);
+        Self { has_expiry_rule, steps }
     }
 }
