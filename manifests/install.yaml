@@ -399,7 +399,7 @@ spec:
               toCluster:
                 description: >-
                   The RaftCluster to which the tenant moves. The layout needs spec.service, and
-                  both clusters the same CA.
+                  both clusters the TLS mode Auto or the same CA.
                 maxLength: 40
                 nullable: true
                 pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
@@ -3766,6 +3766,11 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  skipUnsaved:
+                    description: >-
+                      States that keyspaces of a cluster whose backups lack the time may stay closed.
+                      Otherwise they refuse the restore of all.
+                    type: boolean
                   storage:
                     description: Where the backup is.
                     properties:
@@ -4887,16 +4892,14 @@ spec:
     schema:
       openAPIV3Schema:
         description: >-
-          Loads a backup into a keyspace of a RaftCluster that has never had a key, such
-          as that of a new cluster.
+          Loads backups into a new RaftCluster, or into one keyspace that has never had a
+          key.
         properties:
           spec:
-            description: Loads a backup into a keyspace that has never had a key.
+            description: Loads backups into a cluster or a keyspace that has never had a key.
             properties:
               allKeyspaces:
-                description: >-
-                  Restores all keyspaces of a backup with allKeyspaces, into a cluster without
-                  keys.
+                description: As naming no keyspace, but refuses a storage that has only backups of default.
                 type: boolean
               clusterRef:
                 description: >-
@@ -4919,12 +4922,12 @@ spec:
                 pattern: ^[0-9a-f]{16}$
                 type: string
               keyspace:
-                default: default
-                description: >-
-                  The keyspace to load. Without spec.replace, it must not have had a key. If
-                  there is none, it is made.
+                description: |-
+                  The only keyspace to load. Without spec.replace, it must not have had a key. If there is none, it is made. If not given, all are
+                  restored, into a cluster without keys.
                 maxLength: 40
                 minLength: 1
+                nullable: true
                 type: string
                 x-kubernetes-validations:
                 - message: spec.keyspace must be the name of a keyspace, such as default
@@ -5201,6 +5204,11 @@ spec:
                 x-kubernetes-validations:
                 - message: spec.savedKeyspace must be the name of a keyspace, such as default
                   rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
+              skipUnsaved:
+                description: >-
+                  States that keyspaces whose backups lack spec.time may stay closed. Otherwise
+                  they refuse the restore of all.
+                type: boolean
               storage:
                 description: Where the backup is.
                 properties:
@@ -5424,15 +5432,15 @@ spec:
                 none for the newest state
               rule: "!has(self.revision) || !has(self.time)"
             - message: "spec.allKeyspaces takes only spec.time: keyspace, savedKeyspace, revision and prefix are about one keyspace"
-              rule: "!has(self.allKeyspaces) || !self.allKeyspaces || (self.keyspace == 'default' && !has(self.savedKeyspace) && !has(self.revision) && !has(self.prefix))"
+              rule: "!has(self.allKeyspaces) || !self.allKeyspaces || ((!has(self.keyspace) || self.keyspace == 'default') && !has(self.savedKeyspace) && !has(self.revision) && !has(self.prefix))"
             - message: >-
                 spec.test deletes the keyspace afterwards, so spec.keyspace must begin with
                 restore-test-
-              rule: "!has(self.test) || !self.test || self.keyspace.startsWith('restore-test-')"
+              rule: "!has(self.test) || !self.test || (has(self.keyspace) && self.keyspace.startsWith('restore-test-'))"
             - message: >-
                 spec.replace discards the keys of spec.keyspace; to consent, write its name
                 into spec.replace.confirmKeyspace
-              rule: "!has(self.replace) || self.replace.confirmKeyspace == self.keyspace"
+              rule: "!has(self.replace) || self.replace.confirmKeyspace == (has(self.keyspace) ? self.keyspace : 'default')"
             - message: >-
                 spec.replace is for a whole keyspace, and takes neither spec.prefix nor
                 spec.test
@@ -5440,7 +5448,9 @@ spec:
             - message: >-
                 spec.replace.saveAs must be a name that no keyspace has, such as
                 blue-before-rollback
-              rule: "!has(self.replace) || (self.replace.saveAs != self.keyspace && (!has(self.savedKeyspace) || self.replace.saveAs != self.savedKeyspace))"
+              rule: "!has(self.replace) || (self.replace.saveAs != self.replace.confirmKeyspace && (!has(self.savedKeyspace) || self.replace.saveAs != self.savedKeyspace))"
+            - message: spec.skipUnsaved is for a restore of all keyspaces to spec.time
+              rule: "!has(self.skipUnsaved) || !self.skipUnsaved || (has(self.time) && !has(self.keyspace) && !has(self.savedKeyspace) && !has(self.prefix) && !has(self.replace)) || (has(self.time) && has(self.allKeyspaces) && self.allKeyspaces)"
           status:
             description: Status of a `RaftBackup` or `RaftRestore`.
             nullable: true
@@ -6305,6 +6315,11 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  skipUnsaved:
+                    description: >-
+                      States that keyspaces of a cluster whose backups lack the time may stay closed.
+                      Otherwise they refuse the restore of all.
+                    type: boolean
                   storage:
                     description: Where the backup is.
                     properties:

@@ -45,8 +45,8 @@ spec:
       name: raftrecoveries.althing.dev
       version: v1alpha1
     - description: >-
-        Loads a backup into a keyspace of a RaftCluster that has never had a key, such
-        as that of a new cluster.
+        Loads backups into a new RaftCluster, or into one keyspace that has never had a
+        key.
       displayName: RaftRestore
       kind: RaftRestore
       name: raftrestores.althing.dev

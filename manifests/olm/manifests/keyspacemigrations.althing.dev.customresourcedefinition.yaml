@@ -334,7 +334,7 @@ spec:
               toCluster:
                 description: >-
                   The RaftCluster to which the tenant moves. The layout needs spec.service, and
-                  both clusters the same CA.
+                  both clusters the TLS mode Auto or the same CA.
                 maxLength: 40
                 nullable: true
                 pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$

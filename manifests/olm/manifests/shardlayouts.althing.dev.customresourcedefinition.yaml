@@ -725,6 +725,11 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  skipUnsaved:
+                    description: >-
+                      States that keyspaces of a cluster whose backups lack the time may stay closed.
+                      Otherwise they refuse the restore of all.
+                    type: boolean
                   storage:
                     description: Where the backup is.
                     properties:
