@@ -96,7 +96,14 @@ async fn save_changes(backups: &Backups<'_>) -> Result<Revision, BackupError> {
 
 async fn follow(backups: &Backups<'_>, rhythm: Rhythm) -> Result<(), BackupError> {
     backups
-        .follow(&mut None, &Default::default(), rhythm, &|_| {}, &|_| {})
+        .follow(
+            &mut None,
+            &Default::default(),
+            rhythm,
+            &|_| {},
+            &|_| {},
+            &Default::default(),
+        )
         .await
 }
 

@@ -10,6 +10,7 @@ use althing_backup::heartbeats::SavedKeyspace;
 use althing_backup::manifest::Mark;
 use althing_backup::work::backup::Rhythm;
 use althing_backup::{LoginNeed, Source};
+use tokio::sync::Notify;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
@@ -185,7 +186,7 @@ impl FollowerRun<'_> {
             full_seconds: run.request.full_every.as_secs(),
         };
         status.state().cluster.clone_from(&head.cluster);
-        let has_backup = tokio::sync::Notify::new();
+        let (has_backup, pruned) = (Notify::new(), Notify::new());
         let warn = |warning: &str| warn!("{warning}");
         let saved = |saved: Mark| {
             has_backup.notify_one();
@@ -203,13 +204,13 @@ impl FollowerRun<'_> {
                 has_backup.notified().await;
                 if let Ok(Some(since)) = backups.oldest_full(&head.cluster).await {
                     status.state().from.insert(id, since);
-                    tokio::time::sleep(OLDEST_POLL).await;
+                    let _ = timeout(OLDEST_POLL, pruned.notified()).await;
                 }
             }
         };
         let mut position = None;
         let ended = tokio::select! {
-            ended = until.unless(backups.follow(&mut position, &run.turns, rhythm, &warn, &saved)) => ended,
+            ended = until.unless(backups.follow(&mut position, &run.turns, rhythm, &warn, &saved, &pruned)) => ended,
             never = watch_oldest => never,
         };
         if stop.has_come() {

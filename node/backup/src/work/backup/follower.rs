@@ -7,6 +7,7 @@ use crate::manifest::Mark;
 use crate::source::{ChangeStream, Head};
 use crate::{BackupError, LoginNeed, Revision, Users};
 use std::time::Duration;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// Marks that are taken during one full backup: those of three hours.
@@ -38,7 +39,7 @@ impl Backups<'_> {
     /// Writes what changes, on and on, beside other followers that have the same `turns`. To end it, drop it. Then `position` has what
     /// is not written; without that, the next call goes on with the last segment's end. `warn` is told of old backups that cannot be read or
     /// deleted, which stop no new one. `tell` gets the newest point that the storage has, at the start and after each segment that has
-    /// caught up, also one without changes.
+    /// caught up, also one without changes. `pruned` is notified when old backups may have been deleted.
     ///
     /// # Errors
     /// As [`Backups::full`].
@@ -49,9 +50,10 @@ impl Backups<'_> {
         rhythm: Rhythm,
         warn: &(dyn Fn(&str) + Sync),
         tell: &(dyn Fn(Mark) + Sync),
+        pruned: &Notify,
     ) -> Result<(), BackupError> {
         loop {
-            match self.follow_changes(position, turns, rhythm, warn, tell).await {
+            match self.follow_changes(position, turns, rhythm, warn, tell, pruned).await {
                 // All keys are written again, and what was before them cannot be restored to each revision.
                 Err(BackupError::Compacted { .. }) => drop(turns.run(self.full(&mut self.stored().await?)).await?),
                 ended => return ended,
@@ -145,6 +147,7 @@ impl Backups<'_> {
         rhythm: Rhythm,
         warn: &(dyn Fn(&str) + Sync),
         tell: &(dyn Fn(Mark) + Sync),
+        pruned: &Notify,
     ) -> Result<(), BackupError> {
         let mut stored = self.stored().await?;
         stored.unreadable.iter().for_each(|backup| warn(&backup.to_string()));
@@ -191,6 +194,7 @@ impl Backups<'_> {
                 {
                     warn(&format!("older backups are not deleted: {error}"));
                 }
+                pruned.notify_one();
                 position.known = self.check_source(&position.head, position.segment.after).await?;
             }
             let end = End::Time(Instant::now() + rhythm.segment);

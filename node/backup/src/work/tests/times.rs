@@ -82,8 +82,9 @@ async fn a_follower_gives_the_times_that_it_has_seen_and_none_of_a_backlog() {
         |_: &str| {},
         |mark| sender.unbounded_send(mark).unwrap(),
     );
+    let pruned = tokio::sync::Notify::new();
     tokio::select! {
-        ended = backups.follow(&mut position, &turns, rhythm, &warn, &tell) => panic!("{ended:?}"),
+        ended = backups.follow(&mut position, &turns, rhythm, &warn, &tell, &pruned) => panic!("{ended:?}"),
         () = steps => {}
     }
     assert!(at(&storage, 1_500).await.is_err() && at(&storage, 2_000).await.is_err());
@@ -115,13 +116,13 @@ async fn a_follower_that_ends_saves_what_it_has_read_and_of_a_keyspace_that_serv
             segment: Duration::from_hours(1),
             full_seconds: u64::MAX,
         };
-        let (mut position, turns) = (None, Default::default());
+        let (mut position, turns, pruned) = (None, Default::default(), tokio::sync::Notify::new());
         let begun = |_| {
             etcd.change(|history| history.put("read", 0));
             time.store(1_002, Ordering::Relaxed);
         };
         tokio::select! {
-            ended = backups.follow(&mut position, &turns, rhythm, &|_| {}, &begun) => panic!("{ended:?}"),
+            ended = backups.follow(&mut position, &turns, rhythm, &|_| {}, &begun, &pruned) => panic!("{ended:?}"),
             () = has_read.notified() => {}
         }
         etcd.change(|history| history.put("unread", 0));
@@ -169,9 +170,9 @@ async fn an_idle_time_stays_restorable_although_the_watch_falls_behind_after_it(
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
-    let (mut position, turns) = (None, Default::default());
+    let (mut position, turns, pruned) = (None, Default::default(), tokio::sync::Notify::new());
     tokio::select! {
-        ended = backups.follow(&mut position, &turns, rhythm, &|_| {}, &tell) => panic!("{ended:?}"),
+        ended = backups.follow(&mut position, &turns, rhythm, &|_| {}, &tell, &pruned) => panic!("{ended:?}"),
         written = tokio::time::timeout(Duration::from_secs(60), is_written) => written.unwrap(),
     }
     assert_eq!(at(&storage, 1_500).await, Ok(4));

@@ -152,10 +152,12 @@ async fn an_idle_follower_writes_at_most_a_hundred_objects_a_day_and_none_twice(
         written.len()
     };
     let (turns, warn, mut position) = (Default::default(), |_: &str| {}, None);
+    let pruned = tokio::sync::Notify::new();
     let written = tokio::select! {
-        ended = backups.follow(&mut position, &turns, rhythm, &warn, &tell) => panic!("{ended:?}"),
+        ended = backups.follow(&mut position, &turns, rhythm, &warn, &tell, &pruned) => panic!("{ended:?}"),
         written = observe => written,
     };
     assert!((72..=100).contains(&written), "{written}");
+    assert!(futures::FutureExt::now_or_never(pruned.notified()).is_some());
     assert_eq!(count(&storage, Some(&UNNAMED)).await, 2);
 }
