@@ -444,6 +444,42 @@ async fn a_flood_of_large_values_at_once_leaves_room_for_a_neighbour_also_after_
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, to mount a small file system"]
+async fn the_only_copy_of_a_shard_comes_back_from_quarantine_once_the_volume_has_room() {
+    let volume = Small::mount(200);
+    let mut node = node_on(volume.0.path(), 16 * MIB);
+    node.run();
+    node.bootstrap().await;
+    let value = "x".repeat(1_000_000);
+    for number in 0..20 {
+        node.put(&format!("k{number}"), &value).await.unwrap();
+    }
+    volume.leave(20 * MIB);
+    let first_segment = node.data_dir().join("wal/0000000000000001.wal");
+    eventually("the log has lost its beginning", || async {
+        (!first_segment.exists()).then_some(()).ok_or_else(String::new)
+    })
+    .await;
+    assert!(node.terminate().success());
+    std::fs::remove_file(node.data_dir().join("state/FORMAT")).unwrap();
+    volume.leave(40 * MIB);
+    node.run();
+    eventually("the shard waits for a peer", || async {
+        let log = std::fs::read_to_string(node.log_path()).unwrap();
+        let (_, later) = log.split_once("no room to copy a shard").ok_or("it has room")?;
+        later.contains("the volume is open").then_some(()).ok_or(log.clone())
+    })
+    .await;
+    node.kill();
+    volume.clear();
+    node.run();
+    node.ready().await;
+    for key in ["k0", "k19"] {
+        assert!(node.get(key).await.unwrap().as_ref() == Some(&value), "{key}");
+    }
+}
+
 /// Three members, the first one on the small volume. It has no reserve, so its log itself reaches the end of the
 /// volume.
 async fn three_on(volume: &Small) -> (Node, [Node; 2]) {

@@ -1,7 +1,9 @@
 //! Copies the intact groups out of a store whose damage is not one that [`althing_store::repair`] mends, such as a table of leases.
 
-use althing_raft::ids::{GroupId, Index};
+use althing_raft::ids::{GroupId, Index, LogPosition};
+use althing_routing::replicas::rebuild::splits_or_merges;
 use althing_store::{Mvcc, SledOptions, SledStore, StateStore, StoreError};
+use althing_wal::RecoveredGroup;
 use std::path::Path;
 
 /// The old store is read once, so a cache does not help.
@@ -10,11 +12,26 @@ const OPTIONS: SledOptions = SledOptions { cache_bytes: 8 << 20 };
 const ROOM_FACTOR: u64 = 3;
 const ROOM_MIN: u64 = 16 << 20;
 
-/// Repeating it is harmless. `volume` is a directory on the volume.
+/// Whether a state that has lain in quarantine since an earlier start can go on with this log. Other groups have gone on meanwhile,
+/// so it must not split or merge again.
+pub(super) fn continues(log: &RecoveredGroup, applied: LogPosition) -> bool {
+    let has_it = applied == log.log_start || log.entries.iter().any(|entry| entry.position() == applied);
+    let mut later = log
+        .entries
+        .iter()
+        .filter(|entry| entry.position().index > applied.index);
+    has_it && !later.any(splits_or_merges)
+}
+
+/// Copies the groups that are `wanted` with what they have applied. Repeating it is harmless. `volume` is a directory on the volume.
 ///
 /// # Errors
 /// If the disk fails.
-pub(super) fn salvage(engine: &SledStore, volume: &Path) -> Result<(), StoreError> {
+pub(super) fn salvage(
+    engine: &SledStore,
+    volume: &Path,
+    wanted: &dyn Fn(GroupId, LogPosition) -> bool,
+) -> Result<(), StoreError> {
     if althing_store::has_spinning_thread() {
         return Ok(());
     }
@@ -22,7 +39,7 @@ pub(super) fn salvage(engine: &SledStore, volume: &Path) -> Result<(), StoreErro
         return Ok(());
     };
     for group in unless_damaged(althing_store::groups(&old))?.unwrap_or_default() {
-        unless_damaged(copy(&old, engine, group, volume))?;
+        unless_damaged(copy(&old, engine, group, volume, wanted))?;
     }
     engine.checkpoint()
 }
@@ -37,15 +54,28 @@ fn unless_damaged<T>(result: Result<T, StoreError>) -> Result<Option<T>, StoreEr
     }
 }
 
-fn copy(old: &SledStore, new: &SledStore, group: GroupId, volume: &Path) -> Result<(), StoreError> {
+fn copy(
+    old: &SledStore,
+    new: &SledStore,
+    group: GroupId,
+    volume: &Path,
+    wanted: &dyn Fn(GroupId, LogPosition) -> bool,
+) -> Result<(), StoreError> {
     let target = Mvcc::open(new.clone(), group)?;
     if target.applied().position.index > Index::ZERO {
         return Ok(());
     }
     let source = Mvcc::open(old.clone(), group)?;
+    if !wanted(group, source.applied().position) {
+        return Ok(());
+    }
     let free = rustix::fs::statvfs(volume).map_or(0, |stat| stat.f_bavail * stat.f_frsize);
-    if free < ROOM_MIN + source.rows_size().in_use * ROOM_FACTOR {
-        tracing::warn!(%group, free, "the volume has no room to copy a shard from the damaged store");
+    let needed = ROOM_MIN + source.rows_size().in_use * ROOM_FACTOR;
+    if free < needed {
+        tracing::warn!(
+            %group, free, needed,
+            "the volume has no room to copy a shard from the damaged store; unless another member sends it, enlarge the volume and restart"
+        );
         return Ok(());
     }
     source.verify_index()?;

@@ -3,10 +3,12 @@
 use crate::config::Config;
 use crate::storage::damage_record::{DamageRecord, RepairStep};
 use crate::storage::groups::Store;
-use crate::storage::salvage::salvage;
-use althing_raft::ids::GroupId;
+use crate::storage::salvage::{continues, salvage};
+use althing_raft::ids::{GroupId, Index};
+use althing_routing::replicas::rebuild::needs_snapshot;
 use althing_routing::replicas::recover;
 use althing_store::{Opened, SledOptions, SledStore, StateStore, StoreError};
+use althing_wal::RecoveredGroup;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -46,7 +48,25 @@ fn verify(engine: &SledStore, states: &BTreeMap<GroupId, Store>) -> Result<(), S
     states.values().try_for_each(Store::verify_index)
 }
 
-fn try_open(config: &Config, mut damage: Option<DamageRecord>) -> Result<OpenStates, StoreError> {
+type Logs = BTreeMap<GroupId, RecoveredGroup>;
+
+/// For the groups that still wait for a peer's state: an earlier start may have lacked the room for them, and there may be no peer.
+fn salvage_again(engine: &SledStore, volume: &Path, logs: &Logs) -> Result<(), StoreError> {
+    let mut waiting = BTreeMap::from_iter(logs.iter().filter(|(_, log)| needs_snapshot(log, Index::ZERO, true)));
+    for (group, state) in recover::open_states(engine)? {
+        if state.applied().position.index > Index::ZERO {
+            waiting.remove(&group);
+        }
+    }
+    if waiting.is_empty() {
+        return Ok(());
+    }
+    salvage(engine, volume, &|group, applied| {
+        waiting.get(&group).is_some_and(|log| continues(log, applied))
+    })
+}
+
+fn try_open(config: &Config, logs: &Logs, mut damage: Option<DamageRecord>) -> Result<OpenStates, StoreError> {
     let options = SledOptions {
         cache_bytes: config.budgets().store_cache,
     };
@@ -56,8 +76,10 @@ fn try_open(config: &Config, mut damage: Option<DamageRecord>) -> Result<OpenSta
         damage = Some(record_step(&config.data_dir, reason, RepairStep::Salvage)?);
     }
     if let Some(record) = damage.take_if(|record| record.next == RepairStep::Salvage) {
-        salvage(&engine, &config.data_dir)?;
+        salvage(&engine, &config.data_dir, &|_, _| true)?;
         damage = Some(record_loss(&config.data_dir, record.reason)?);
+    } else if damage.as_ref().is_some_and(|record| record.next == RepairStep::Rebuild) {
+        salvage_again(&engine, &config.data_dir, logs)?;
     }
     let mut states = recover::open_states(&engine)?;
     if let Some(record) = &mut damage {
@@ -96,12 +118,12 @@ fn try_open(config: &Config, mut damage: Option<DamageRecord>) -> Result<OpenSta
 }
 
 /// Opens the states, or an empty engine in place of a damaged one.
-pub(super) fn open(config: &Config) -> Result<OpenStates, StoreError> {
-    match try_open(config, DamageRecord::read(&config.data_dir)) {
+pub(super) fn open(config: &Config, logs: &Logs) -> Result<OpenStates, StoreError> {
+    match try_open(config, logs, DamageRecord::read(&config.data_dir)) {
         Err(error) if error.is_damage() => {
             SledStore::quarantine(&config.data_dir.join(STATE_DIR))?;
             let record = record_step(&config.data_dir, error.to_string(), RepairStep::Salvage)?;
-            try_open(config, Some(record))
+            try_open(config, logs, Some(record))
         }
         opened => opened,
     }

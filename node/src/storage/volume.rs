@@ -101,7 +101,7 @@ impl Volume {
             engine,
             mut states,
             mut damage,
-        } = states::open(config)?;
+        } = states::open(config, &recovered.groups)?;
         if needs_migration {
             // An interrupted migration leaves this state without a log. The migration judges it.
             states.remove(&GroupId::META);

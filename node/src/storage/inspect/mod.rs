@@ -450,7 +450,12 @@ impl Facts<'_> {
                 format!(
                     "the state of shard {id} is damaged or missing, and the log cannot rebuild it; a start asks the other members"
                 ),
-                "start the node; if no other member has the data, keep the volume and restore a backup",
+                if self.state.quarantined.is_empty() {
+                    "start the node; if no other member has the data, keep the volume and restore a backup"
+                } else {
+                    "start the node; if its log says that the volume has no room to copy the shard from the damaged store, enlarge the volume first. \
+                     If no member has the data even then, keep the volume and restore a backup"
+                },
             );
         }
         if self.state.damaged {

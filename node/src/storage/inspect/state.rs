@@ -127,7 +127,9 @@ fn open_copy(copy: &Path, groups: &[GroupId]) -> Result<KeptState, Box<dyn std::
         let has_state = |all: &Applications| all.values().any(|(_, report)| report.applied > 0);
         return Ok(KeptState {
             applications: applications.filter(has_state).ok_or(&*reason)?,
-            damage: Some(format!("{reason}; a start copies its rows into a new store")),
+            damage: Some(format!(
+                "{reason}; a start copies each shard into a new store, if three times its bytes are free"
+            )),
         });
     }
     engine.enable_value_repair();
