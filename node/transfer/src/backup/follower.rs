@@ -191,7 +191,7 @@ impl FollowerRun<'_> {
         let saved = |saved: Mark| {
             has_backup.notify_one();
             let name = connected.folder.clone();
-            if status.state().save(id, SavedKeyspace { name, saved }) {
+            if status.state().save(id, SavedKeyspace { name, saved }, schedule.every) {
                 warn_of_lost_keys(source);
             }
             if listed.is_none() {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use althing_admin::transfer::{KeyspaceProgress, TransferReport};
 use althing_backup::heartbeats::SavedKeyspace;
@@ -13,6 +14,9 @@ use tokio::net::TcpListener;
 
 use crate::error::TransferError;
 
+/// By how much a segment may be late before its keyspace may lack times.
+const SEGMENT_DELAY_SECONDS: u64 = 5;
+
 /// By the ids of keyspaces.
 #[derive(Default)]
 pub(super) struct FollowerState {
@@ -22,6 +26,10 @@ pub(super) struct FollowerState {
     pub(super) ended: BTreeMap<u32, SavedKeyspace>,
     /// Up to when each can be restored. An idle one gets further only by a heartbeat.
     pub(super) until: BTreeMap<u32, u64>,
+    /// When the last of any keyspace's pauses has ended, in which it has changed and its follower has not told the times.
+    resumed_at: Option<u64>,
+    /// The newest reported time that all keyspaces have.
+    common_until: Option<u64>,
     /// When its oldest backup was made.
     pub(super) from: BTreeMap<u32, u64>,
     /// When the cluster has last listed each as its tenant's, for as long as its follower runs.
@@ -41,12 +49,16 @@ pub(super) struct FollowerState {
 }
 
 impl FollowerState {
-    /// Notes a saved point, and returns whether it is the keyspace's first.
-    pub(super) fn save(&mut self, id: u32, keyspace: SavedKeyspace) -> bool {
+    /// Notes a saved point, and returns whether it is the keyspace's first. A follower that works notes one about `every` so often.
+    pub(super) fn save(&mut self, id: u32, keyspace: SavedKeyspace, every: Duration) -> bool {
         self.has_begun = true;
         let mark = keyspace.saved;
         let before = self.saved.insert(id, keyspace).map(|before| before.saved);
         if before.is_none_or(|before| before.revision != mark.revision) {
+            let last = before.map(|before| before.time).max(self.until.get(&id).copied());
+            if last.is_some_and(|last| mark.time > last + every.as_secs() + SEGMENT_DELAY_SECONDS) {
+                self.resumed_at = self.resumed_at.max(Some(mark.time));
+            }
             self.extend(id, mark.time);
         }
         before.is_none()
@@ -55,6 +67,16 @@ impl FollowerState {
     pub(super) fn extend(&mut self, id: u32, time: u64) {
         let until = self.until.entry(id).or_default();
         *until = time.max(*until);
+    }
+
+    /// Up to when all that work can be restored. It waits while the end of one may lie in another's pause.
+    fn common_until(&mut self) -> Option<u64> {
+        let healthy = self.saved.keys().filter(|id| !self.failures.contains_key(id));
+        let until = *healthy.filter_map(|id| self.until.get(id)).min()?;
+        if Some(until) >= self.resumed_at {
+            self.common_until = Some(until);
+        }
+        self.common_until.filter(|common| *common <= until)
     }
 
     /// Those that are being saved, or should be.
@@ -94,7 +116,8 @@ impl FollowerStatus {
     }
 
     fn report(&self, all_keyspaces: bool) -> TransferReport {
-        let state = self.state();
+        let mut state = self.state();
+        let until = state.common_until();
         let marks = state.saved.values().map(|keyspace| keyspace.saved);
         let newest = marks.max_by_key(|mark| mark.time);
         let fault = state.fault.as_ref().map(|(_, fault)| fault);
@@ -106,12 +129,11 @@ impl FollowerStatus {
             };
             (*id, progress)
         };
-        let healthy = state.saved.keys().filter(|id| !state.failures.contains_key(id));
         TransferReport {
             keyspace_ids: state.saved.keys().copied().collect(),
             failure: fault.or(state.failures.values().next()).cloned(),
             conflict: state.conflict.clone(),
-            until: healthy.filter_map(|id| state.until.get(id)).min().copied(),
+            until,
             revision: newest.filter(|_| !all_keyspaces).map(|mark| mark.revision),
             keyspaces: state.until.keys().chain(state.failures.keys()).map(keyspace).collect(),
             ..TransferReport::default()
@@ -147,13 +169,15 @@ mod tests {
 
     use super::*;
 
+    const EVERY: Duration = Duration::from_secs(10);
+
     #[test]
     fn a_failure_marks_one_keyspace_and_an_idle_one_advances_by_its_heartbeat() {
         let status = FollowerStatus::default();
         status.state().failures.insert(2, "broken".to_owned());
         for time in [100, 110] {
             let (name, saved) = ("blue".to_owned(), Mark { time, revision: 5 });
-            status.state().save(1, SavedKeyspace { name, saved });
+            status.state().save(1, SavedKeyspace { name, saved }, EVERY);
             assert_eq!(status.report(true).to_json()["until"], 100);
         }
         status.state().extend(1, 110);
@@ -161,7 +185,22 @@ mod tests {
         assert_eq!(keyspaces["1"], json!({"from": null, "until": 110, "failure": null}));
         assert_eq!(keyspaces["2"]["failure"], "broken");
         let (name, saved) = ("busy".to_owned(), Mark { time: 150, revision: 9 });
-        status.state().save(3, SavedKeyspace { name, saved });
+        status.state().save(3, SavedKeyspace { name, saved }, EVERY);
         assert_eq!(status.report(true).to_json()["until"], 110, "of all keyspaces");
+    }
+
+    #[test]
+    fn the_end_of_all_keyspaces_never_lies_in_the_pause_of_one() {
+        let status = FollowerStatus::default();
+        let save = |id, time, revision| {
+            let (name, saved) = (String::new(), Mark { time, revision });
+            status.state().save(id, SavedKeyspace { name, saved }, EVERY);
+            status.report(true).until
+        };
+        save(1, 100, 5);
+        assert_eq!(save(2, 120, 7), Some(100));
+        assert_eq!(save(1, 140, 6), Some(100));
+        assert_eq!(save(2, 130, 8), Some(100));
+        assert_eq!(save(2, 141, 9), Some(140));
     }
 }

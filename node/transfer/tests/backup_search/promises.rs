@@ -91,6 +91,12 @@ impl Promises {
         }
     }
 
+    /// Whether a site has saved all its keyspaces.
+    pub(crate) fn has_joined(&self, site: usize) -> bool {
+        let mut savers = self.made.iter().map(|made| made.saver);
+        savers.any(|saver| saver.site == site && saver.only.is_none())
+    }
+
     /// Notes that a writer may have deleted what is older than `from`, but for the days that it keeps.
     pub(crate) fn note_pruning(&mut self, saver: Saver, from: u64, now: u64) {
         if let Some(retention) = saver.schedule.writer().retention {

@@ -298,7 +298,11 @@ impl Sequence {
             ended = backup::run(&request, endpoints, &self.frontend) => match ended {
                 Ok(report) => (report, true),
                 Err(error) => {
-                    self.excuse(&error);
+                    // Only a backup of all keyspaces joins another cluster's location.
+                    let is_foreign = saver.only.is_some() && !self.promises.has_joined(saver.site);
+                    if !(is_foreign && error.to_string().contains("backups of another cluster")) {
+                        self.excuse(&error);
+                    }
                     (error.done().clone(), false)
                 }
             },
