@@ -68,6 +68,7 @@ impl Segment {
         self.through = self.batch.changes.last().map_or(self.after, Change::revision);
         self.marks.retain(|mark| mark.revision < self.through.0);
         let revision = self.through.0;
+        self.marks.extend(self.changed_at.map(|time| Mark { time, revision }));
         self.seen = self.changed_at.max(unchanged_until).map(|time| Mark { time, revision });
     }
 }
@@ -171,5 +172,13 @@ mod tests {
             segment.end_at_last_change(last_listed);
             assert_eq!(segment.seen, expected.map(|time| Mark { time, revision: 7 }));
         }
+    }
+
+    #[test]
+    fn its_last_change_keeps_its_own_time() {
+        let (mut segment, mark) = (Segment::after(Revision(7)), |time| Mark { time, revision: 7 });
+        (segment.changed_at, segment.seen) = (Some(30), Some(mark(50)));
+        segment.end_at_last_change(Some(40));
+        assert_eq!((segment.marks, segment.seen), (vec![mark(30)], Some(mark(40))));
     }
 }
