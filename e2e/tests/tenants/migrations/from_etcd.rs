@@ -90,6 +90,6 @@ pub(super) fn story(site: &Site, plan: &Plan) {
         "on",
         json!({"layout": NAME, "toCluster": PAIR[1]}),
     ));
-    await_reason(site, MIGRATION, "on", "NoCommonCA");
-    assert!(site.api.get_uncached("Job", "on-migrate").is_none());
+    // The clusters were created apart, and the imported tenant trusts their root.
+    await_reason(site, MIGRATION, "on", "AwaitingSwitch");
 }
