@@ -6,7 +6,7 @@
 //! can make `open` panic. Therefore:
 //!
 //! 1. Creation ends with an fsync of every file and directory, and only then the `FORMAT` marker is written. A
-//!    directory without the marker is created anew. If it has data, it moves into quarantine first.
+//!    directory without the marker is created anew if `FORMAT.new` shows that its creation was interrupted. Any other moves into quarantine.
 //! 2. What sled takes for durable is durable: `althing_fsync` replaces `sync_file_range` by fdatasync. sled's order of
 //!    writes relies on that, and so does the moment at which it reuses a segment of its file; without it, a power cut
 //!    between two of our syncs left databases that opened as empty ones. What an earlier process wrote is synced before
@@ -129,6 +129,8 @@ pub const STORE_FORMAT: u32 = match u32::from_str_radix(MARKER_TEXT.split_at("al
     Ok(format) => format,
     Err(_) => panic!("the marker ends with a number"),
 };
+/// Becomes the marker. It is there from the beginning of a creation.
+const NEXT_MARKER: &str = "FORMAT.new";
 /// A database whose creation was interrupted has no larger file.
 const EMPTY_FILE_BYTES_MAX: u64 = 512 << 10;
 const SLED_DIR: &str = "sled";
@@ -372,8 +374,9 @@ impl SledStore {
         };
         let Some(path) = Self::current_dir(dir)? else {
             let files = fs::read_dir(defrag::oldest(dir)?).into_iter().flatten().flatten();
-            let mut sizes = files.filter_map(|file| file.metadata().ok());
-            if sizes.any(|file| file.len() > EMPTY_FILE_BYTES_MAX) {
+            let largest = files.filter_map(|file| Some(file.metadata().ok()?.len())).max();
+            // An interrupted change of the marker leaves that file too.
+            if largest.is_some_and(|largest| largest > EMPTY_FILE_BYTES_MAX || !dir.join(NEXT_MARKER).exists()) {
                 return Err(damaged("it is missing"));
             }
             return Ok(None);
@@ -482,7 +485,9 @@ impl SledStore {
 
     fn create(dir: &Path, open: OpenDatabase<'_>) -> Result<Arc<Database>, StoreError> {
         defrag::remove_others(dir, None)?;
-        let path = dir.join(SLED_DIR);
+        let (path, next_marker) = (dir.join(SLED_DIR), dir.join(NEXT_MARKER));
+        File::create(&next_marker).map_err(io_error("create", &next_marker))?;
+        sync_dir(dir)?;
         let database = Arc::new(open(&path)?);
         database.balance(false)?;
         sync_tree(&path)?;
@@ -502,7 +507,7 @@ impl SledStore {
         } else {
             format!("{version} {name}\n")
         };
-        let (marker, new) = (dir.join(MARKER), dir.join("FORMAT.new"));
+        let (marker, new) = (dir.join(MARKER), dir.join(NEXT_MARKER));
         fs::write(&new, text).map_err(io_error("write", &new))?;
         File::open(&new)
             .and_then(|file| file.sync_all())

@@ -177,11 +177,26 @@ fn a_store_whose_creation_was_cut_short_is_made_anew() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir(dir.path().join("sled")).unwrap();
     std::fs::write(dir.path().join("sled/conf"), b"half").unwrap();
+    std::fs::write(dir.path().join("FORMAT.new"), b"").unwrap();
     let (store, opened) = sled(dir.path());
     assert_eq!(opened, Opened::Created);
     store.apply(batch(&[("a", b"1")], &[])).unwrap();
     drop(store);
     assert_eq!(sled(dir.path()).1, Opened::Existing);
+}
+
+#[test]
+fn a_small_store_that_has_lost_its_marker_keeps_its_rows_in_quarantine() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = sled(dir.path());
+    store.apply(batch(&[("a", b"1")], &[])).unwrap();
+    store.checkpoint().unwrap();
+    drop(store);
+    std::fs::remove_file(dir.path().join("FORMAT")).unwrap();
+    let (store, opened) = sled(dir.path());
+    assert!(matches!(opened, Opened::Quarantined { .. }), "{opened:?}");
+    let old = store.open_quarantined(OPTIONS).unwrap().unwrap();
+    assert_eq!(old.get(b"a").unwrap(), Some(bytes("1")));
 }
 
 #[test]
