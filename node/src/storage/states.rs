@@ -3,7 +3,7 @@
 use crate::config::Config;
 use crate::storage::damage_record::{DamageRecord, RepairStep};
 use crate::storage::groups::Store;
-use crate::storage::salvage::{continues, salvage};
+use crate::storage::salvage::{SalvageScope, salvage};
 use althing_raft::ids::{GroupId, Index};
 use althing_routing::replicas::rebuild::needs_snapshot;
 use althing_routing::replicas::recover;
@@ -51,19 +51,25 @@ fn verify(engine: &SledStore, states: &BTreeMap<GroupId, Store>) -> Result<(), S
 type Logs = BTreeMap<GroupId, RecoveredGroup>;
 
 /// For the groups that still wait for a peer's state: an earlier start may have lacked the room for them, and there may be no peer.
-fn salvage_again(engine: &SledStore, volume: &Path, logs: &Logs) -> Result<(), StoreError> {
-    let mut waiting = BTreeMap::from_iter(logs.iter().filter(|(_, log)| needs_snapshot(log, Index::ZERO, true)));
-    for (group, state) in recover::open_states(engine)? {
-        if state.applied().position.index > Index::ZERO {
-            waiting.remove(&group);
-        }
+fn salvage_again(
+    engine: &SledStore,
+    volume: &Path,
+    logs: &Logs,
+    states: BTreeMap<GroupId, Store>,
+) -> Result<BTreeMap<GroupId, Store>, StoreError> {
+    let has_state = |group| {
+        let state = states.get(group);
+        state.is_some_and(|state| state.applied().position.index > Index::ZERO)
+    };
+    let waiting = logs
+        .iter()
+        .filter(|(group, log)| !has_state(*group) && needs_snapshot(log, Index::ZERO, true));
+    let waiting = BTreeMap::from_iter(waiting.map(|(group, log)| (*group, log)));
+    if waiting.is_empty() || !salvage(engine, volume, &SalvageScope::Waiting(waiting))? {
+        return Ok(states);
     }
-    if waiting.is_empty() {
-        return Ok(());
-    }
-    salvage(engine, volume, &|group, applied| {
-        waiting.get(&group).is_some_and(|log| continues(log, applied))
-    })
+    drop(states);
+    recover::open_states(engine)
 }
 
 fn try_open(config: &Config, logs: &Logs, mut damage: Option<DamageRecord>) -> Result<OpenStates, StoreError> {
@@ -75,17 +81,20 @@ fn try_open(config: &Config, logs: &Logs, mut damage: Option<DamageRecord>) -> R
     if let Opened::Quarantined { reason, .. } = opened {
         damage = Some(record_step(&config.data_dir, reason, RepairStep::Salvage)?);
     }
+    let was_rebuilding = damage.as_ref().is_some_and(|record| record.next == RepairStep::Rebuild);
     if let Some(record) = damage.take_if(|record| record.next == RepairStep::Salvage) {
-        salvage(&engine, &config.data_dir, &|_, _| true)?;
+        salvage(&engine, &config.data_dir, &SalvageScope::All)?;
         damage = Some(record_loss(&config.data_dir, record.reason)?);
-    } else if damage.as_ref().is_some_and(|record| record.next == RepairStep::Rebuild) {
-        salvage_again(&engine, &config.data_dir, logs)?;
     }
     let mut states = recover::open_states(&engine)?;
+    if was_rebuilding {
+        states = salvage_again(&engine, &config.data_dir, logs, states)?;
+    }
     if let Some(record) = &mut damage {
         match record.next {
             RepairStep::Verify => verify(&engine, &states)?,
             RepairStep::Discard(group) => {
+                engine.distrust_quarantined(GroupId(group))?;
                 if let Some(store) = states.remove(&GroupId(group)) {
                     recover::clear(&store)?;
                     engine.checkpoint()?;

@@ -281,7 +281,8 @@ pub fn judge(group: GroupId, log: Option<RecoveredGroup>, state: FoundState) -> 
 }
 
 /// Whether a log has the last applied entry, or begins after it.
-fn has_applied(log: &RecoveredGroup, at: LogPosition) -> bool {
+#[must_use]
+pub fn has_applied(log: &RecoveredGroup, at: LogPosition) -> bool {
     at.index == log.log_start.index || log.entries.iter().any(|entry| entry.position() == at)
 }
 

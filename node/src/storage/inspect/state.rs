@@ -2,6 +2,7 @@
 
 use super::{ApplicationReport, Found, MemberReport, StateReport};
 use crate::storage::file_sizes;
+use crate::storage::salvage::ROOM_FACTOR;
 use althing_raft::ids::GroupId;
 use althing_routing::replicas::recover::FoundState;
 use althing_store::{Mvcc, Opened, SledOptions, SledStore, StoreError};
@@ -77,7 +78,7 @@ pub(super) fn copy_and_open(dir: &Path, scratch: &Path, groups: &[GroupId]) -> R
         )));
     }
     let copy = scratch.join(format!("althing-inspect-{}", std::process::id()));
-    let found = match copy_store(&dir.join("FORMAT"), &databases, &copy) {
+    let found = match copy_store(dir, &databases, &copy) {
         Ok(()) => open_copy(&copy, groups).map_err(|error| Closed::Damaged(error.to_string())),
         Err(error) => Err(not_now(format!("it cannot be copied to {}: {error}", copy.display()))),
     };
@@ -94,13 +95,15 @@ pub(super) fn copy_and_open(dir: &Path, scratch: &Path, groups: &[GroupId]) -> R
     }
 }
 
-fn copy_store(marker: &Path, databases: &[PathBuf], to: &Path) -> io::Result<()> {
+fn copy_store(dir: &Path, databases: &[PathBuf], to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for database in databases {
         copy_tree(database, &to.join(database.file_name().unwrap_or_default()))?;
     }
-    if marker.try_exists()? {
-        fs::copy(marker, to.join("FORMAT"))?;
+    for marker in ["FORMAT", "FORMAT.new"] {
+        if dir.join(marker).try_exists()? {
+            fs::copy(dir.join(marker), to.join(marker))?;
+        }
     }
     Ok(())
 }
@@ -128,7 +131,7 @@ fn open_copy(copy: &Path, groups: &[GroupId]) -> Result<KeptState, Box<dyn std::
         return Ok(KeptState {
             applications: applications.filter(has_state).ok_or(&*reason)?,
             damage: Some(format!(
-                "{reason}; a start copies each shard into a new store, if three times its bytes are free"
+                "{reason}; a start copies each shard into a new store, if {ROOM_FACTOR} times its bytes are free"
             )),
         });
     }
