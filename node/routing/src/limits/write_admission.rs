@@ -1,7 +1,8 @@
 //! Admits each write at the voter that proposes it, wherever its client is: by what it writes, against its shard's allowance.
 //!
 //! The allowance is what the keyspace's quota and the room of the shard's majority leave. Large writes that are under way count
-//! against it, and further ones wait until those are applied and their real size is known.
+//! against it: those of the shard against the quota, and those of the whole member against the room. Further ones wait until those are
+//! applied and their real size is known.
 
 use crate::health::{self, Sickness};
 use crate::keyspace::quota::size_here;
@@ -16,7 +17,7 @@ use althing_raft::roster::Footprint;
 use althing_shard::txn::lock_wait;
 use althing_store::KeyspaceError;
 use althing_store::ops::{Command, Op, OpError, ShardCommand, Txn};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,14 +26,16 @@ use std::time::Duration;
 pub(crate) const SMALL_WRITE_BYTES: usize = 4 << 10;
 /// What a copy of a stored value counts at least: etcd's largest request. A put that is just ahead of it may be that large.
 const COPY_BYTES_ASSUMED: u64 = 3 << 19;
-/// Bytes that may be under way in a shard beside a command that copies values. No other bound sees those.
+/// Bytes that may be under way in a member beside a command that copies values. No other bound sees those.
 const COPY_WINDOW_BYTES: u64 = 24 << 20;
 /// What one command may copy in any case, and the part of the member's free memory that it may take otherwise.
 const COMMAND_COPIES_MIN: u64 = 16 << 20;
 const COMMAND_COPIES_SHARE: u64 = 8;
-/// The large writes of a shard that are under way get one part in so many of the room. Each takes room in the log and in the store
+/// The large writes that are under way get one part in so many of the room. Each takes room in the log and in the store
 /// before its tenant's share sees it, and that share leaves the neighbours only a quarter.
 const ROOM_PARTS: u64 = 8;
+/// The same for a write whose shard has none under way, so that neither a flood nor a stalled shard shuts the others out.
+const FIRST_WRITE_ROOM_PARTS: u64 = 4;
 /// How long copies still count after their client has gone: they may be in the log.
 const ABANDONED_FOR: Duration = Duration::from_secs(2);
 /// Longest wait for the writes ahead: less than the five seconds of etcdctl.
@@ -86,11 +89,21 @@ pub(crate) async fn admitted_within<T>(
         .ok_or(KeyspaceError::TooManyRequests)?
 }
 
+/// Bytes of large writes.
 #[derive(Default)]
 struct UnderWay {
     bytes: u64,
     /// Bytes that count until a time.
     abandoned: (u64, Now),
+}
+
+impl UnderWay {
+    fn total(&mut self, now: Now) -> u64 {
+        if self.abandoned.1 <= now {
+            self.abandoned.0 = 0;
+        }
+        self.bytes + self.abandoned.0
+    }
 }
 
 /// The large writes of one shard.
@@ -100,22 +113,31 @@ struct WriteWindow {
     line: FairLock,
 }
 
-impl WriteWindow {
-    fn lock(&self) -> MutexGuard<'_, UnderWay> {
-        self.under_way.lock()
+/// What a shard may still grow by.
+#[derive(Clone, Copy)]
+struct WriteAllowance {
+    free_quota: u64,
+    room: u64,
+}
+
+impl WriteAllowance {
+    fn is_spent(self) -> bool {
+        self.free_quota.min(self.room) == 0
     }
 
-    fn bytes(&self, now: Now) -> u64 {
-        let mut under_way = self.lock();
-        if under_way.abandoned.1 <= now {
-            under_way.abandoned.0 = 0;
+    /// Whether a large write may join those that are under way in its shard, and in the whole member. Pure.
+    fn takes(self, cost: u64, copies: bool, [in_shard, in_member]: [u64; 2]) -> bool {
+        if in_shard == 0 {
+            return in_member == 0 || in_member + cost <= self.room / FIRST_WRITE_ROOM_PARTS;
         }
-        under_way.bytes + under_way.abandoned.0
+        let most = if copies { COPY_WINDOW_BYTES } else { u64::MAX };
+        in_shard + cost <= self.free_quota && in_member + cost <= most.min(self.room / ROOM_PARTS)
     }
 }
 
 struct CountedWrite {
     window: Arc<WriteWindow>,
+    member: Arc<Mutex<UnderWay>>,
     bytes: u64,
     /// Until when it counts if it is dropped before its end.
     lingers_until: Option<Now>,
@@ -123,10 +145,12 @@ struct CountedWrite {
 
 impl Drop for CountedWrite {
     fn drop(&mut self) {
-        let mut under_way = self.window.lock();
-        under_way.bytes -= self.bytes;
-        if let Some(until) = self.lingers_until {
-            under_way.abandoned = (under_way.abandoned.0 + self.bytes, under_way.abandoned.1.max(until));
+        for under_way in [&self.window.under_way, &*self.member] {
+            let mut under_way = under_way.lock();
+            under_way.bytes -= self.bytes;
+            if let Some(until) = self.lingers_until {
+                under_way.abandoned = (under_way.abandoned.0 + self.bytes, under_way.abandoned.1.max(until));
+            }
         }
     }
 }
@@ -148,6 +172,8 @@ pub(crate) struct WriteAdmission<P> {
     platform: P,
     /// Idle ones go when another one comes.
     windows: Mutex<BTreeMap<GroupId, Arc<WriteWindow>>>,
+    /// Of all shards.
+    under_way: Arc<Mutex<UnderWay>>,
 }
 
 fn is_load(command: &Command) -> bool {
@@ -159,6 +185,7 @@ impl<P: Platform> WriteAdmission<P> {
         Self {
             platform,
             windows: Mutex::default(),
+            under_way: Arc::default(),
         }
     }
 
@@ -192,7 +219,7 @@ impl<P: Platform> WriteAdmission<P> {
         cost: WriteCost,
     ) -> Result<WritePermit, KeyspaceError> {
         let grows = needs_room(command);
-        if !grows && puts(command) && self.has_spent_exemption(group) && self.allowance(group, command) == 0 {
+        if !grows && puts(command) && self.has_spent_exemption(group) && self.allowance(group, command).is_spent() {
             return Err(self.no_space(group));
         }
         if group == GroupId::META || (!grows && matches!(command, Command::Shard(_))) {
@@ -226,21 +253,22 @@ impl<P: Platform> WriteAdmission<P> {
         }
     }
 
-    fn allowance(&self, group: GroupId, command: &Command) -> u64 {
+    fn allowance(&self, group: GroupId, command: &Command) -> WriteAllowance {
         let tenants = self.platform.tenants();
         let quota = tenants.get(tenants.keyspace_of(group)).quota_bytes();
         let held = || size_here(&self.platform, group).unwrap_or_default();
-        let free = quota
+        let free_quota = quota
             .filter(|_| !is_load(command))
             .map_or(u64::MAX, |quota| quota.saturating_sub(held()));
-        free.min(self.room(group, is_load(command)).div_ceil(ROOM_PARTS))
+        let room = self.room(group, is_load(command));
+        WriteAllowance { free_quota, room }
     }
 
     fn window(&self, group: GroupId) -> Arc<WriteWindow> {
         let mut windows = self.windows.lock();
         if !windows.contains_key(&group) {
             let now = self.platform.now();
-            windows.retain(|_, window| Arc::strong_count(window) > 1 || window.bytes(now) > 0);
+            windows.retain(|_, window| Arc::strong_count(window) > 1 || window.under_way.lock().total(now) > 0);
         }
         Arc::clone(windows.entry(group).or_default())
     }
@@ -250,15 +278,13 @@ impl<P: Platform> WriteAdmission<P> {
         let store = platform.store(group).ok_or(KeyspaceError::Stopped)?;
         let copied = |least: u64| keys.iter().map(|key| store.stored_bytes(key).max(least)).sum::<u64>();
         let (cost, copies) = (bytes + copied(COPY_BYTES_ASSUMED), !keys.is_empty());
-        let fits = || match self.allowance(group, command) {
-            0 => Err(self.no_space(group)),
-            allowance => {
-                let (ahead, most) = (
-                    window.bytes(platform.now()),
-                    if copies { COPY_WINDOW_BYTES } else { u64::MAX },
-                );
-                Ok(ahead == 0 || ahead + cost <= allowance.min(most))
+        let counters = [&window.under_way, &*self.under_way];
+        let fits = || {
+            let (allowance, now) = (self.allowance(group, command), platform.now());
+            if allowance.is_spent() {
+                return Err(self.no_space(group));
             }
+            Ok(allowance.takes(cost, copies, counters.map(|counter| counter.lock().total(now))))
         };
         // Commands that copy stand in line in any case, or a large one would never find the window empty.
         let mut turn = None;
@@ -289,10 +315,11 @@ impl<P: Platform> WriteAdmission<P> {
                 return Err(KeyspaceError::TooLarge);
             }
         }
-        window.lock().bytes += cost;
+        counters.iter().for_each(|counter| counter.lock().bytes += cost);
         drop(turn);
         Ok(WritePermit(Some(Box::new(CountedWrite {
             window: Arc::clone(&window),
+            member: Arc::clone(&self.under_way),
             bytes: cost,
             lingers_until: copies.then(|| platform.now().after(ABANDONED_FOR)),
         }))))
@@ -317,4 +344,33 @@ pub(crate) fn copied_keys(command: &Command) -> Vec<&[u8]> {
         Command::Put(_) | Command::Delete(_) | Command::Compact(_) | Command::Shard(_) => {}
     }
     keys
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    /// Bytes under way in each shard, after one after the other has begun all the writes of a MiB that it may.
+    fn flood(shards: usize, allowance: WriteAllowance, copies: bool) -> Vec<u64> {
+        let mut under_way = vec![0; shards];
+        for shard in 0..shards {
+            while allowance.takes(MIB, copies, [under_way[shard], under_way.iter().sum()]) {
+                under_way[shard] += MIB;
+            }
+        }
+        under_way
+    }
+
+    #[test]
+    fn any_number_of_floods_takes_a_quarter_of_the_room_and_one_flood_shuts_nobody_out() {
+        let allowance = |free_quota, room| WriteAllowance { free_quota, room };
+        let unlimited = allowance(u64::MAX, 800 * MIB);
+        assert_eq!(flood(1_000, unlimited, false).iter().sum::<u64>(), 200 * MIB);
+        assert_eq!(flood(2, unlimited, false), [100 * MIB, MIB]);
+        assert_eq!(flood(2, unlimited, true), [COPY_WINDOW_BYTES, MIB]);
+        assert_eq!(flood(2, allowance(3 * MIB, 800 * MIB), false), [3 * MIB; 2]);
+        assert_eq!(flood(2, allowance(1, 1), false), [MIB, 0]);
+    }
 }
