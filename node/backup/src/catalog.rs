@@ -23,7 +23,7 @@ use std::time::{Duration, UNIX_EPOCH};
 /// Ranges of revisions that an error lists, the newest ones: a schedule without segments makes one a day.
 const RANGES_LISTED: usize = 5;
 /// Seconds between two marks that have changes between them, up to which a time there is restored as the first mark.
-pub(crate) const MARK_GAP_SECONDS_MAX: u64 = 5;
+pub const MARK_GAP_SECONDS_MAX: u64 = 5;
 /// The first second that has no date: the year 10000 begins.
 const DATES_END: u64 = 253_402_300_800;
 

@@ -4,7 +4,9 @@
 //! An index is written after the backups that it names, whenever it differs from its cluster's last one, or that is a day old or older
 //! than a full backup of `default`. It goes only with its history.
 
-use crate::departed::Purge;
+use crate::departed::DepartedTenants;
+use crate::heartbeats::ConfirmedTimes;
+use crate::manifest::Writer;
 use crate::owners::Folder;
 use crate::storage::Storage;
 use crate::{BackupError, RENEWAL_SECONDS};
@@ -32,9 +34,9 @@ pub struct ClusterIndex {
     tenants: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) orders: Vec<Order>,
-    /// The tenants that the cluster has purged, by their UIDs, for as long as they have backups.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub purged: BTreeMap<String, Purge>,
+    /// The tenants that have left the cluster, for as long as they have its backups.
+    #[serde(flatten)]
+    pub departed: DepartedTenants,
 }
 
 /// A keyspace in an index.
@@ -102,7 +104,7 @@ impl ClusterIndex {
             keyspaces: present,
             tenants: BTreeMap::new(),
             orders: Vec::new(),
-            purged: BTreeMap::new(),
+            departed: DepartedTenants::default(),
         }
     }
 
@@ -137,7 +139,7 @@ impl ClusterIndex {
             keyspaces: present,
             tenants,
             orders: list.orders.clone(),
-            purged: BTreeMap::new(),
+            departed: DepartedTenants::default(),
         }
     }
 
@@ -151,13 +153,36 @@ impl ClusterIndex {
         self.keyspaces.get(recorded?.0)
     }
 
-    /// The earliest time to which all its keyspaces can be restored, given the time of each one's oldest backup. A keyspace that
+    /// The earliest time to which all its keyspaces may be restorable, given the time of each one's oldest backup. A keyspace that
     /// came later limits that only once its first backup has expired. Pure.
     #[must_use]
     pub fn restorable_from(&self, oldest: impl Fn(u32) -> Option<u64>) -> Option<u64> {
         let first = self.keyspaces.values().map(|keyspace| keyspace.since).min();
         let limit = |keyspace: &IndexedKeyspace| oldest(keyspace.id).filter(|oldest| *oldest > keyspace.since);
         self.keyspaces.values().filter_map(limit).chain(first).max()
+    }
+
+    /// The first time since `earliest` at which a writer has saved all keyspaces that the cluster had then, but for those that are `failing` now.
+    /// A run that has missed one keyspace may still have another's oldest backup.
+    ///
+    /// # Errors
+    /// If the storage refuses.
+    pub async fn first_whole_time(
+        &self,
+        storage: &Storage,
+        writer: &Writer,
+        earliest: u64,
+        failing: impl Fn(&IndexedKeyspace) -> bool,
+    ) -> Result<Option<u64>, BackupError> {
+        let mut times = ConfirmedTimes::since(storage, &self.cluster, writer, earliest).await?;
+        while let Some((time, saved)) = times.next(storage).await? {
+            let is_covered = |name: &String| saved.contains(name) || self.keyspaces.get(name).is_some_and(&failing);
+            let then = Self::read_of(storage, Some(&self.cluster), time).await?;
+            if then.is_some_and(|(_, then)| then.keyspaces.keys().all(is_covered)) {
+                return Ok(Some(time));
+            }
+        }
+        Ok(None)
     }
 
     /// Reads the newest index up to a time, with the time at which it was written.
@@ -280,6 +305,14 @@ mod tests {
             second.restorable_from(|id| Some(if id == 5 { 300 } else { 150 })),
             Some(300)
         );
+    }
+
+    #[test]
+    fn departed_tenants_keep_their_stored_form() {
+        let stored = r#"{"format":1,"cluster":"c1","keyspaces":{},"purged":{"c1-2":{"name":"blue","time":10}},"moved":{"c1-3":{"name":"red","time":20}}}"#;
+        let index: ClusterIndex = serde_json::from_str(stored).unwrap();
+        assert_eq!(index.departed.moved["c1-3"].name, "red");
+        assert_eq!(serde_json::to_string(&index).unwrap(), stored);
     }
 
     #[tokio::test]

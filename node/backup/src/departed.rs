@@ -1,4 +1,5 @@
-//! The end of a departed tenant's backups. A tenant has departed when an index records its purge. One that is merely silent keeps them.
+//! The end of a departed tenant's backups. A tenant has departed when an index records its purge, or its move to a cluster that saves it
+//! here too. One that is merely silent keeps them.
 
 use crate::BackupError;
 use crate::catalog::{UNMARKED_SECONDS, made, writers};
@@ -10,83 +11,119 @@ use althing_admin::tenants::TenantList;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A tenant that its cluster has purged.
+/// A tenant that has left its cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Purge {
+pub(crate) struct DepartedTenant {
     /// Of its keyspace.
-    pub name: String,
+    pub(crate) name: String,
     /// When an index first had it, in seconds since 1970.
     time: u64,
 }
 
-/// Whether a writer keeps no time up to the purge any more. `fulls` are the cluster's full backups of `default`, which never departs.
-fn has_passed(writer: &Writer, fulls: &[Manifest], purge: &Purge, now: u64) -> bool {
+/// Those of one cluster, by their UIDs.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct DepartedTenants {
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) purged: BTreeMap<String, DepartedTenant>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) moved: BTreeMap<String, DepartedTenant>,
+}
+
+impl DepartedTenants {
+    /// Adds the new ones of the cluster's list, and forgets those that have come back. Pure.
+    fn update(&mut self, list: &TenantList, time: u64) {
+        let departed = |name: &String| DepartedTenant {
+            name: name.clone(),
+            time,
+        };
+        for tenant in &list.purged {
+            self.purged.entry(tenant.uid.clone()).or_insert(departed(&tenant.name));
+        }
+        for departure in &list.departures {
+            // A restore brings a tenant back with its UID, and it may move away afterwards.
+            self.purged.remove(&departure.uid);
+            self.moved
+                .entry(departure.uid.clone())
+                .or_insert(departed(&departure.keyspace));
+        }
+        for tenant in &list.tenants {
+            self.purged.remove(&tenant.uid);
+            self.moved.remove(&tenant.uid);
+        }
+        self.moved.retain(|uid, _| !self.purged.contains_key(uid));
+    }
+}
+
+/// Whether a writer keeps no time up to the departure any more. `fulls` are the cluster's full backups of `default`, which never departs.
+fn has_passed(writer: &Writer, fulls: &[Manifest], tenant: &DepartedTenant, now: u64) -> bool {
     let own = fulls.iter().filter(|full| writer.has_written(full));
     writer.retention.is_some_and(|retention| {
-        let is_old = purge.time.saturating_add(retention.seconds.unwrap_or(0)) <= now;
-        is_old && own.map(made).min().is_some_and(|oldest| oldest > purge.time)
+        let is_old = tenant.time.saturating_add(retention.seconds.unwrap_or(0)) <= now;
+        is_old && own.map(made).min().is_some_and(|oldest| oldest > tenant.time)
     })
 }
 
-/// The purges for the cluster's next index: those that are `recorded`, and the new ones in its list. It deletes the writer's backups of
-/// tenants whose purges have left its retention. `warn` is told of those that cannot be deleted.
+/// The departed tenants for the cluster's next index: those that are `recorded`, and the new ones in its list. It deletes the writer's
+/// backups of those whose departures have left its retention. `warn` is told of backups that cannot be deleted.
 ///
 /// # Errors
 /// If the storage cannot be listed.
 pub async fn sweep(
     storage: &Storage,
     writer: &Writer,
-    (recorded, list): (BTreeMap<String, Purge>, &TenantList),
+    (recorded, list): (DepartedTenants, &TenantList),
     now: u64,
     warn: &(dyn Fn(&BackupError) + Sync),
-) -> Result<BTreeMap<String, Purge>, BackupError> {
-    let mut purges = recorded;
-    for tenant in &list.purged {
-        let name = tenant.name.clone();
-        purges.entry(tenant.uid.clone()).or_insert(Purge { name, time: now });
-    }
-    // A restore brings a tenant back with its UID, and it may move away afterwards.
-    let living = list.tenants.iter().map(|tenant| &tenant.uid);
-    for uid in living.chain(list.departures.iter().map(|departure| &departure.uid)) {
-        purges.remove(uid);
-    }
-    if purges.is_empty() {
-        return Ok(purges);
+) -> Result<DepartedTenants, BackupError> {
+    let mut departed = recorded;
+    departed.update(list, now);
+    if departed == DepartedTenants::default() {
+        return Ok(departed);
     }
     let default = Folder::of_default(storage, &list.cluster).await?;
     let mut fulls = storage.list_kinds(default.name(), &["full"]).await?.0.manifests;
     fulls.retain(|full| full.cluster == list.cluster);
     let mut ended = Vec::new();
-    for (uid, purge) in purges
-        .iter()
-        .filter(|(_, purge)| has_passed(writer, &fulls, purge, now))
-    {
-        let takes_unmarked = purge.time.saturating_add(UNMARKED_SECONDS) <= now
-            && writers(&fulls).all(|other| has_passed(other, &fulls, purge, now));
+    for (uid, tenant) in departed.purged.iter().chain(&departed.moved) {
+        if !has_passed(writer, &fulls, tenant, now) {
+            continue;
+        }
+        let takes_unmarked = tenant.time.saturating_add(UNMARKED_SECONDS) <= now
+            && writers(&fulls).all(|other| has_passed(other, &fulls, tenant, now));
         let has_expired = |backup: &Manifest| writer.has_written(backup) || takes_unmarked && backup.writer().is_none();
-        match expire(storage, &purge.name, uid, &list.cluster, has_expired).await {
+        let left = async {
+            let mut folder = Folder::find(storage, &tenant.name, Owner::new(uid)).await?;
+            // These may be the only backups of a tenant that lives.
+            folder.take_if(|folder| departed.moved.contains_key(uid) && folder.home(uid) == Some(&list.cluster));
+            match folder {
+                Some(folder) => expire(storage, &folder, &list.cluster, has_expired).await,
+                None => Ok(0),
+            }
+        };
+        match left.await {
             // The next index would record it anew while the members list it.
             Ok(0) if list.purged.iter().all(|tenant| tenant.uid != *uid) => ended.push(uid.clone()),
             Ok(_) => {}
             Err(error) => warn(&error),
         }
     }
-    purges.retain(|uid, _| !ended.contains(uid));
-    Ok(purges)
+    for uid in &ended {
+        departed.purged.remove(uid);
+        departed.moved.remove(uid);
+    }
+    Ok(departed)
 }
 
 /// Deletes some of a cluster's backups of a tenant. Returns how many of them are left.
 async fn expire(
     storage: &Storage,
-    name: &str,
-    uid: &str,
+    folder: &Folder,
     cluster: &str,
     has_expired: impl Fn(&Manifest) -> bool,
 ) -> Result<usize, BackupError> {
-    let found = Folder::find(storage, name, Owner::new(uid)).await?;
-    let Some(folder) = found.filter(|folder| folder.clusters().contains(cluster)) else {
+    if !folder.clusters().contains(cluster) {
         return Ok(0);
-    };
+    }
     let mut backups = storage.list_readable(folder.name()).await?.0.manifests;
     backups.retain(|backup| backup.cluster == cluster);
     let (expired, left): (Vec<_>, Vec<_>) = backups.into_iter().partition(has_expired);
@@ -116,7 +153,7 @@ pub async fn delete(storage: &Storage, uid: &str) -> Result<usize, BackupError> 
     };
     // A lost cluster's index still has the tenants that its successor has purged.
     if let Some(name) = indexes.iter().find_map(has_it)
-        && indexes.iter().all(|index| !index.purged.contains_key(uid))
+        && indexes.iter().all(|index| !index.departed.purged.contains_key(uid))
     {
         return refuse(format!(
             "tenant {uid} is the keyspace {name} in the newest backup of all keyspaces; nothing was deleted. Delete the tenant \

@@ -83,6 +83,11 @@ fn scope(name: Option<&str>) -> String {
     name.map_or(ALL, crate::owners::name_of).replace('/', "_")
 }
 
+/// What the names of a writer's heartbeats have between their time and their id.
+fn tag(writer: &Writer) -> String {
+    format!("-{}-", &sha256(writer.name.as_bytes())[..WRITER_DIGITS])
+}
+
 impl Series {
     async fn list(storage: &Storage, cluster: &str, scope: &str) -> Result<Self, BackupError> {
         let folder = format!("{DIRECTORY}/{cluster}-{scope}");
@@ -159,10 +164,6 @@ impl<'a> HeartbeatWriter<'a> {
         self.last = None;
     }
 
-    fn tag(&self) -> String {
-        sha256(self.writer.name.as_bytes())[..WRITER_DIGITS].to_owned()
-    }
-
     /// Writes one. `next` is from the [`HeartbeatPace`] of a continuous backup. Returns the conflict, if another cluster that may be alive
     /// has saved into one of the folders at the same time as this one.
     ///
@@ -202,7 +203,7 @@ impl<'a> HeartbeatWriter<'a> {
             next,
             keyspaces,
         };
-        let path = format!("{}/{now:020}-{}-{}.json", series.folder, self.tag(), new_id()?);
+        let path = format!("{}/{now:020}{}{}.json", series.folder, tag(self.writer), new_id()?);
         let json = serde_json::to_vec(&own).expect("invariant: numbers are valid keys");
         storage.write(&path, json.into()).await?;
         if let Some((path, time, former)) = self.last.replace((path, now, ids.clone()))
@@ -254,7 +255,7 @@ impl<'a> HeartbeatWriter<'a> {
     /// If the storage refuses.
     pub async fn expire(&self, cluster: &str, oldest: u64) -> Result<(), BackupError> {
         if self.writer.retention.is_some() {
-            let tag = format!("-{}-", self.tag());
+            let tag = tag(self.writer);
             for (time, path) in Series::list(self.storage, cluster, &self.scope).await?.paths {
                 if time < oldest && path.contains(&tag) {
                     self.storage.remove(&path).await?;

@@ -51,7 +51,10 @@ impl<'a> Lineage<'a> {
             }
         }
         let indexes = clusters.map(|cluster| self.indexes[cluster].as_ref());
-        let purge = indexes.iter().flatten().find_map(|(_, index)| index.purged.get(uid));
+        let purge = indexes
+            .iter()
+            .flatten()
+            .find_map(|(_, index)| index.departed.purged.get(uid));
         let recorded = folder.tenant_name(cluster).or(purge.map(|purge| purge.name.as_str()));
         let name = recorded.unwrap_or(name_of(folder.name()));
         let lacks_it = |(written, index): &(u64, ClusterIndex)| {

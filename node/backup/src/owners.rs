@@ -5,6 +5,7 @@
 
 use crate::catalog::date;
 use crate::history::DEFAULT_KEYSPACE;
+use crate::manifest::Manifest;
 use crate::source::Head;
 use crate::storage::Storage;
 use crate::work::backup::is_successor;
@@ -90,7 +91,7 @@ async fn recorded(storage: &Storage, folder: &str, cluster: &str) -> Result<Opti
 }
 
 /// The folder into which a tenant's backups of this name go. A cluster `joins` a location by a backup of all its keyspaces. One that is
-/// foreign to the location gets `name`, and its backup is refused there.
+/// foreign to the location gets `name`, and its backup is refused there, unless its revisions go on from those in that folder.
 ///
 /// # Errors
 /// If the storage refuses.
@@ -105,22 +106,22 @@ pub async fn claim(storage: &Storage, name: &str, uid: &str, head: &Head, joins:
     } else if first.home(uid).is_some() || first.unreadable.is_some() && !first.has_backups() {
         false
     } else {
-        !may_continue(storage, name, head).await? && (joins || writes_here(storage, name, cluster).await?)
+        match storage.list_readable(name).await?.0.manifests.pop() {
+            None => false,
+            Some(newest) if is_successor(head, &newest) => !may_be_same_tenant(storage, name, &newest).await?,
+            Some(_) => joins || writes_here(storage, name, cluster).await?,
+        }
     };
     Ok(if is_later { later } else { name.to_owned() })
 }
 
-/// Whether a folder is free, or has backups from which this keyspace may have been restored without their UID.
-async fn may_continue(storage: &Storage, name: &str, head: &Head) -> Result<bool, BackupError> {
-    let Some(newest) = storage.list_readable(name).await?.0.manifests.pop() else {
-        return Ok(true);
-    };
+/// Whether a keyspace may have been restored from the `newest` backup of its name without getting that tenant's UID.
+async fn may_be_same_tenant(storage: &Storage, name: &str, newest: &Manifest) -> Result<bool, BackupError> {
     // `default` never keeps its UID. Nothing says from which cluster of a fleet it was restored.
-    let may_be_same = match name {
+    Ok(match name {
         DEFAULT_KEYSPACE => Folder::of_later_tenants(storage, name).await?.is_empty(),
         _ => newest.tenant().is_none(),
-    };
-    Ok(may_be_same && is_successor(head, &newest))
+    })
 }
 
 async fn writes_here(storage: &Storage, name: &str, cluster: &str) -> Result<bool, BackupError> {

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use althing_admin::DEFAULT_KEYSPACE;
 use althing_admin::KeyspaceRequest;
-use althing_admin::migration::DeparturePhase;
 use althing_admin::tenants::{TenantInfo, TenantList, TenantPhase};
 use althing_admin::transfer::TransferReport;
 use althing_backup::cluster_index::{ClusterIndex, IndexedKeyspace};
@@ -20,7 +19,7 @@ use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::follower::{FollowerRun, note_fault};
+use super::follower::{FollowerRun, RETRY_PAUSE, has_moved, note_fault};
 use super::follower_status::FollowerStatus;
 use super::queue::{SaveQueue, Timeouts};
 use super::stop::{StopSender, StopSignal};
@@ -32,8 +31,6 @@ use crate::error::TransferError;
 const LIST_INTERVAL: Duration = Duration::from_secs(1);
 /// After so many lists it looks at the layouts.
 const LISTS_PER_INDEX: u32 = 5;
-/// How soon it tries a failed keyspace again.
-const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// A follower that lasts for so many segments works. Storage that only refuses writes lets it start.
 const STABLE_SEGMENTS: u32 = 3;
 /// Seconds between two looks of a follower at the index, if nothing changes. It is written again when it is a day old.
@@ -131,12 +128,12 @@ async fn write_index(
     let is_due = |uid: &str| is_saved(uid) || failed_uids.contains(uid);
     let mut index = ClusterIndex::of_tenants(old, &list, indexed.collect(), is_due);
     // With the tenants that can be brought back.
-    let purges = (
-        own.map(|(_, own)| own.purged).unwrap_or_default(),
+    let recorded = (
+        own.map(|(_, own)| own.departed).unwrap_or_default(),
         &cluster.tenants().await?,
     );
-    let warn = |error: &althing_backup::BackupError| warn!("the backups of a purged tenant are not deleted: {error}");
-    index.purged = departed::sweep(storage, &run.request.writer, purges, now(), &warn).await?;
+    let warn = |error: &althing_backup::BackupError| warn!("the backups of a departed tenant are not deleted: {error}");
+    index.departed = departed::sweep(storage, &run.request.writer, recorded, now(), &warn).await?;
     if let Some((written, old)) = &before
         && *old == index
         && !old.is_old(storage, *written, now()).await?
@@ -196,12 +193,11 @@ pub(super) async fn save(run: &BackupRun<'_>, endpoints: &Endpoints) -> Result<T
     if let Some(only) = saved.values().next().filter(|_| is_about_one) {
         report = only.report.clone();
     }
-    let mut until = now();
+    let (mut until, mut indexed) = (now(), None);
     match write_index(run, &cluster, &uids).await {
         Ok(Some((written, index))) => {
             until = until.max(written);
-            report.from = index.restorable_from(|id| saved.get(&id)?.report.from);
-            report.until = Some(until);
+            (report.until, indexed) = (Some(until), Some(index));
         }
         Ok(None) => failures.push("the index is not written, because default is not backed up".to_owned()),
         Err(error) => failures.push(format!("the index is not written: {error}")),
@@ -222,6 +218,16 @@ pub(super) async fn save(run: &BackupRun<'_>, endpoints: &Endpoints) -> Result<T
         failures.push("the heartbeat is not written, so the end of this run cannot be restored by its time".to_owned());
     }
     report.conflict = ended.flatten();
+    if let Some(index) = indexed
+        && let Some(earliest) = index.restorable_from(|id| saved.get(&id)?.report.from)
+    {
+        let is_failing = |keyspace: &IndexedKeyspace| !saved.contains_key(&keyspace.id);
+        let first = index.first_whole_time(run.storage, &run.request.writer, earliest, is_failing);
+        let first = first
+            .await
+            .inspect_err(|error| warn!("the beginning of the window is not known: {error}"));
+        report.from = first.ok().flatten().or(report.until);
+    }
     if !failures.is_empty() {
         let why = format!(
             "{}\n  {} other keyspaces are backed up",
@@ -282,11 +288,7 @@ async fn newcomers(
             .filter(|tenant| tenant.phase != TenantPhase::Loading);
         let (known, new): (Vec<u32>, Vec<u32>) =
             loaded.map(|tenant| tenant.keyspace_id).partition(|id| ids.contains(id));
-        let has_left = |id: &u32| {
-            let mut departures = list.departures.iter();
-            departures.any(|left| left.keyspace_id == *id && left.phase != DeparturePhase::Frozen)
-        };
-        let present = known.into_iter().filter(|id| !has_left(id));
+        let present = known.into_iter().filter(|id| !has_moved(&list, *id));
         status.state().last_listed.extend(present.map(|id| (id, asked)));
         if !new.is_empty() {
             return Ok(Some(list.tenants));

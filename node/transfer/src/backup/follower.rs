@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use althing_admin::migration::DeparturePhase;
+use althing_admin::tenants::TenantList;
 use althing_admin::transfer::TransferReport;
 use althing_backup::format::Key;
 use althing_backup::heartbeats::SavedKeyspace;
@@ -29,7 +30,7 @@ const OLDEST_POLL: Duration = Duration::from_secs(600);
 /// For how long a follower that has failed looks whether its keyspace was replaced or has moved.
 const SUCCESSOR_WAIT: Duration = Duration::from_secs(5);
 /// Between a failure and the next try. Each request has been repeated before it fails.
-const RETRY_PAUSE: Duration = Duration::from_secs(5);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// For the last changes after an interruption. With the heartbeat, that is within the ten seconds that a pod gets.
 const LAST_CHANGES_WAIT: Duration = Duration::from_secs(6);
@@ -243,6 +244,12 @@ enum Fate {
     Succeeded,
 }
 
+/// Whether a keyspace has handed its tenant over.
+pub(super) fn has_moved(list: &TenantList, id: u32) -> bool {
+    let mut departures = list.departures.iter();
+    departures.any(|left| left.keyspace_id == id && left.phase != DeparturePhase::Frozen)
+}
+
 /// `None` if the keyspace is still there, or nothing tells.
 async fn fate(endpoints: &Endpoints, Connected { head, tenant, .. }: &Connected) -> Option<Fate> {
     let replaced = async {
@@ -260,10 +267,9 @@ async fn fate(endpoints: &Endpoints, Connected { head, tenant, .. }: &Connected)
     };
     let moved = async {
         let list = endpoints.target().ok()?.tenants().await.ok()?;
-        let left = list.departure(&endpoints.keyspace)?;
-        let has_moved = left.phase != DeparturePhase::Frozen && Some(left.keyspace_id) == head.keyspace_id;
         // Its users cannot be read here any more.
-        (has_moved && list.cluster == head.cluster).then_some(Fate::Swapped(LoginNeed::WithoutUsers))
+        (has_moved(&list, head.keyspace_id?) && list.cluster == head.cluster)
+            .then_some(Fate::Swapped(LoginNeed::WithoutUsers))
     };
     tokio::select! {
         Some(fate) = replaced => Some(fate),

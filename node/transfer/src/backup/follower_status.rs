@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use althing_admin::transfer::{KeyspaceProgress, TransferReport};
+use althing_backup::catalog::MARK_GAP_SECONDS_MAX;
 use althing_backup::heartbeats::SavedKeyspace;
 use axum::routing::get;
 use axum::{Json, Router};
@@ -13,9 +14,6 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::net::TcpListener;
 
 use crate::error::TransferError;
-
-/// By how much a segment may be late before its keyspace may lack times.
-const SEGMENT_DELAY_SECONDS: u64 = 5;
 
 /// By the ids of keyspaces.
 #[derive(Default)]
@@ -56,7 +54,7 @@ impl FollowerState {
         let before = self.saved.insert(id, keyspace).map(|before| before.saved);
         if before.is_none_or(|before| before.revision != mark.revision) {
             let last = before.map(|before| before.time).max(self.until.get(&id).copied());
-            if last.is_some_and(|last| mark.time > last + every.as_secs() + SEGMENT_DELAY_SECONDS) {
+            if last.is_some_and(|last| mark.time > last + every.as_secs() + MARK_GAP_SECONDS_MAX) {
                 self.resumed_at = self.resumed_at.max(Some(mark.time));
             }
             self.extend(id, mark.time);

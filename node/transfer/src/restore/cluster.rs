@@ -25,6 +25,7 @@ use crate::backup::total;
 use crate::destination::{check_default_replaceable, list_tenants};
 use crate::endpoints::Endpoints;
 use crate::error::TransferError;
+use crate::location::some_of;
 
 /// Each load waits some seconds for the scheduler. This is half of the stages that a cluster takes.
 const CONCURRENT_LOADS_MAX: usize = 8;
@@ -302,15 +303,12 @@ pub(super) async fn restore(
     for name in history.departed.iter().filter(|name| !names.contains(name)) {
         warn!("{name} is left out: its tenant has departed since, and its backups are deleted");
     }
-    for name in storage
-        .keyspaces()
-        .await
-        .unwrap_or_default()
-        .iter()
-        .filter(|name| !names.contains(name) && name_of(name) == *name)
-    {
+    let mut others = storage.keyspaces().await.unwrap_or_default();
+    others.retain(|name| !names.contains(name) && name_of(name) == *name);
+    if !others.is_empty() {
         info!(
-            "{name} has backups too, and was dropped, is a rollback's saved copy or is another cluster's: to restore it, name it alone with --keyspace {name}"
+            "there are backups of {} too: of deleted tenants, of other clusters, or saved by rollbacks. `backup --list` shows whose they are",
+            some_of(&others)
         );
     }
     if !failures.is_empty() {

@@ -45,8 +45,10 @@ impl RestoreRun<'_> {
         };
         let mut unsaved = BTreeMap::new();
         for (name, keyspace) in &history.index.keyspaces {
-            if self.saved_point(&history, name, Point::Time(time)).await.is_err() {
-                unsaved.insert(name.clone(), keyspace.since);
+            match self.saved_point(&history, name, Point::Time(time)).await {
+                Ok(_) => {}
+                Err(error @ BackupError::Storage { .. }) => return Err(error),
+                Err(_) => drop(unsaved.insert(name.clone(), keyspace.since)),
             }
         }
         Ok(Some(unsaved))
@@ -58,9 +60,9 @@ impl RestoreRun<'_> {
         for mut side in ConfirmedTimes::around(self.storage, cluster, time).await? {
             let mut lacking = BTreeMap::<String, u64>::new();
             for _ in 0..TRIES_MAX {
-                let has_them = |time: u64, saved: &BTreeSet<&str>| {
+                let has_them = |time: u64, saved: &BTreeSet<String>| {
                     let mut lacking = lacking.iter();
-                    lacking.all(|(name, since)| time < *since || saved.contains(name.as_str()))
+                    lacking.all(|(name, since)| time < *since || saved.contains(name))
                 };
                 let Some(near) = side.find(self.storage, has_them).await? else {
                     break;

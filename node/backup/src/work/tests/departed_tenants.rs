@@ -1,9 +1,10 @@
-//! The backups of tenants that are purged, or merely silent.
+//! The backups of tenants that are purged, have moved, or are merely silent.
 
 use super::*;
 use crate::cluster_index::{ClusterIndex, IndexedKeyspace};
-use crate::departed::{delete, sweep};
+use crate::departed::{DepartedTenants, delete, sweep};
 use crate::history::ClusterHistory;
+use althing_admin::migration::Departure;
 use althing_admin::tenants::{PurgedTenant, TenantList};
 
 const CLUSTER: &str = "0000000000000000";
@@ -45,7 +46,7 @@ async fn a_purged_tenants_backups_end_with_each_writers_retention_and_a_silent_o
         }],
         ..TenantList::default()
     };
-    let mut purges = BTreeMap::new();
+    let mut purges = DepartedTenants::default();
     for (day, left) in [(2, 2), (3, 2), (4, 1), (90, 1)] {
         save(&storage, "default", 1, &daily, day * DAY).await;
         let swept = sweep(&storage, &daily, (purges, &list), day * DAY, &|error| panic!("{error}")).await;
@@ -53,7 +54,7 @@ async fn a_purged_tenants_backups_end_with_each_writers_retention_and_a_silent_o
         // The members forget it.
         list.purged.clear();
         assert_eq!(
-            (storage.manifests("gone").await.unwrap().len(), purges.len()),
+            (storage.manifests("gone").await.unwrap().len(), purges.purged.len()),
             (left, 1),
             "{day}"
         );
@@ -61,7 +62,49 @@ async fn a_purged_tenants_backups_end_with_each_writers_retention_and_a_silent_o
     assert_eq!(storage.manifests("silent").await.unwrap().len(), 1);
     assert_eq!(delete(&storage, &uid(2)).await, Ok(1));
     let swept = sweep(&storage, &daily, (purges, &list), 91 * DAY, &|_| {}).await;
-    assert_eq!(swept, Ok(BTreeMap::new()));
+    assert_eq!(swept, Ok(DepartedTenants::default()));
+}
+
+#[tokio::test]
+async fn a_former_home_ends_its_backups_of_a_moved_tenant_only_if_the_next_one_saves_it_here() {
+    let (storage, daily) = (in_memory(""), keeping("daily", 2));
+    let moved = [("near", 2), ("far", 3)];
+    for (name, id) in moved {
+        save(&storage, name, id, &daily, DAY).await;
+    }
+    let (arrived, near) = (Etcd::new(3), tenant_of(&uid(2)));
+    arrived.change(|history| (history.cluster, history.jumped) = (1, REVISION_JUMP));
+    let next_home = Backups {
+        keyspace: "near",
+        writer: &daily,
+        tenant: Some(&near),
+        ..backups(&arrived, &storage)
+    };
+    save_all(&next_home).await.unwrap();
+    let departure = |(name, id): (&str, u32)| Departure {
+        keyspace: name.to_owned(),
+        uid: uid(id),
+        ..Departure::default()
+    };
+    let mut list = TenantList {
+        cluster: CLUSTER.to_owned(),
+        departures: moved.map(departure).into(),
+        ..TenantList::default()
+    };
+    let mut departed = DepartedTenants::default();
+    for (day, near, recorded) in [(2, 2, 2), (3, 2, 2), (4, 1, 0)] {
+        save(&storage, "default", 1, &daily, day * DAY).await;
+        let swept = sweep(&storage, &daily, (departed, &list), day * DAY, &|error| {
+            panic!("{error}")
+        })
+        .await;
+        departed = swept.unwrap();
+        list.departures.clear();
+        assert_eq!(storage.manifests("near").await.unwrap().len(), near, "{day}");
+        assert_eq!((departed.moved.len(), departed.purged.len()), (recorded, 0), "{day}");
+    }
+    assert_ne!(storage.manifests("near").await.unwrap()[0].cluster, CLUSTER);
+    assert_eq!(storage.manifests("far").await.unwrap().len(), 1);
 }
 
 #[tokio::test]

@@ -3,8 +3,10 @@
 use super::*;
 use crate::cluster_index::{ClusterIndex, IndexedKeyspace};
 use crate::departed;
+use crate::heartbeats::{HeartbeatWriter, SavedKeyspace};
 use crate::history::ClusterHistory;
 use crate::lineage::Lineage;
+use crate::manifest::Mark;
 use crate::owners::{Folder, Owner, claim};
 use althing_admin::tenants::{TenantInfo, TenantList, state_id};
 
@@ -125,6 +127,46 @@ async fn a_tenant_has_left_once_an_index_lacks_it_and_its_name_means_its_success
         .change(|history| (history.cluster, history.jumped) = (2, REVISION_JUMP));
     assert_eq!(save(&storage, &first).await, "blue");
     assert!(!fate().await.0 && Folder::newest(&storage, "blue", empty, None).await.is_err());
+}
+
+#[tokio::test]
+async fn a_tenant_that_has_moved_to_a_foreign_cluster_has_its_own_folder_there_too() {
+    let storage = in_memory("");
+    save(&storage, &tenant("blue", 1, 2)).await;
+    let (info, etcd) = tenant("blue", 1, 3);
+    etcd.change(|history| (history.cluster, history.jumped) = (2, 2 * REVISION_JUMP));
+    let folder = claim(&storage, "blue", &info.uid, &etcd.head().await.unwrap(), false).await;
+    assert_eq!(folder, Ok(format!("blue@{}", info.uid)));
+}
+
+#[tokio::test]
+async fn a_window_begins_with_a_run_that_has_saved_all_keyspaces_and_has_an_index() {
+    let (storage, daily) = (in_memory(""), keeping("daily", 2));
+    let (default, blue) = (tenant("default", 1, 1), tenant("blue", 1, 2));
+    let index = write_index(&storage, 1, &[&default, &blue], 20).await;
+    let both = [&default, &blue];
+    for (time, writer, tenants) in [
+        (10, &daily, &both[..]),
+        (20, &daily, &both[..1]),
+        (30, &*UNNAMED, &both),
+        (40, &daily, &both),
+    ] {
+        let keyspace = |(info, _): &&(TenantInfo, Etcd)| {
+            let (name, saved) = (info.name.clone(), Mark { time, revision: 4 });
+            (info.keyspace_id, SavedKeyspace { name, saved })
+        };
+        let (mut heartbeats, keyspaces) = (
+            HeartbeatWriter::new(&storage, writer, None),
+            tenants.iter().map(keyspace),
+        );
+        heartbeats.write(&id(1), keyspaces.collect(), time, None).await.unwrap();
+    }
+    let first = async |earliest, failing| {
+        let found = index.first_whole_time(&storage, &daily, earliest, |keyspace| keyspace.id == failing);
+        found.await.unwrap()
+    };
+    assert_eq!([first(10, 0).await, first(40, 0).await], [Some(40); 2]);
+    assert_eq!([first(10, 2).await, first(41, 0).await], [Some(20), None]);
 }
 
 #[tokio::test]
