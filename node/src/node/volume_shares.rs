@@ -28,6 +28,7 @@ pub(super) async fn run(member: Arc<LocalMember>, tenants: Arc<Tenants>) {
         tenants.set_used(
             SharedSpace::Volume,
             used.saturating_add(member.volume.shared_room()),
+            used.saturating_add(room),
             &replicas,
         );
         tokio::time::sleep(pause(room)).await;

@@ -211,6 +211,7 @@ impl ApplyThread {
         tenants.set_used(
             SharedSpace::Index,
             limit.index_budget(),
+            limit.index_budget(),
             &Vec::from_iter(active.indexes.iter()),
         );
         limit.set_indexes(active.indexes.sum());

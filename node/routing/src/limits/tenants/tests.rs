@@ -250,14 +250,14 @@ fn only_the_tenant_with_a_large_key_index_is_beyond_its_share_until_it_has_freed
     let mut map = map(KeyspaceLimits::default());
     let (first, second) = (GroupId::FIRST_SHARD, GroupId(2));
     let tenants = Tenants::default();
-    tenants.set_used(SharedSpace::Index, 1_000, &[(first, 999)]);
+    tenants.set_used(SharedSpace::Index, 1_000, 1_000, &[(first, 999)]);
     assert!(tenants.over_share(SharedSpace::Index).is_empty(), "it is alone");
     let mut shard = map.shards[&first].clone();
     shard.keyspace = ORDERS;
     map.shards.insert(second, shard);
     tenants.update(&map);
     for (bytes, is_over) in [(740, false), (745, true), (735, true), (730, false), (2_000, true)] {
-        tenants.set_used(SharedSpace::Index, 1_000, &[(first, 10), (second, bytes)]);
+        tenants.set_used(SharedSpace::Index, 1_000, 1_000, &[(first, 10), (second, bytes)]);
         assert_eq!(
             tenants.over_share(SharedSpace::Index),
             BTreeSet::from_iter(is_over.then_some(ORDERS)),
@@ -265,6 +265,11 @@ fn only_the_tenant_with_a_large_key_index_is_beyond_its_share_until_it_has_freed
         );
         assert_eq!(tenants.is_over_share(SharedSpace::Index, || ORDERS), is_over);
     }
+    // Other files have taken all of a volume that tenants would share.
+    tenants.set_used(SharedSpace::Volume, 2_010, 66_000, &[(first, 10), (second, 2_000)]);
+    assert_eq!(tenants.over_share(SharedSpace::Volume), [ORDERS].into());
+    tenants.set_used(SharedSpace::Volume, 20, 64_020, &[(first, 10), (second, 10)]);
+    assert!(tenants.over_share(SharedSpace::Volume).is_empty());
 }
 
 #[test]

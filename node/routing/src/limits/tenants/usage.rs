@@ -137,8 +137,9 @@ impl Tenants {
         self.usage.may_grow(anonymous, free)
     }
 
-    /// Notes the bytes that each replica takes of a space. Only one thread calls it for each.
-    pub fn set_used(&self, space: SharedSpace, budget: u64, replicas: &[(GroupId, u64)]) {
+    /// Notes the bytes that each replica takes of a space. The shares are of its `budget`, and its `size` also has the room that is kept for
+    /// small keyspaces. Only one thread calls it for each.
+    pub fn set_used(&self, space: SharedSpace, budget: u64, size: u64, replicas: &[(GroupId, u64)]) {
         let used: u64 = replicas.iter().map(|(_, bytes)| bytes).sum();
         let share = share_of(budget.saturating_sub(used));
         let lower_share = share - share / HYSTERESIS_PARTS;
@@ -164,7 +165,7 @@ impl Tenants {
                     share
                 };
             // A full member refuses all puts itself. Other members may have room for its small keyspaces.
-            is_over && *bytes >= budget / groups.max(SMALL_KEYSPACE_PARTS)
+            is_over && *bytes >= size / groups.max(SMALL_KEYSPACE_PARTS)
         });
         *over_share = held.into_keys().collect();
         over.has_any.store(!over_share.is_empty(), Ordering::Relaxed);
