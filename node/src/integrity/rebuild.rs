@@ -61,7 +61,8 @@ impl IntegrityService {
             let next = match missing {
                 None => "it is being rebuilt".to_owned(),
                 Some((group, _)) if has_waited(SEARCH_ELECTION_TIMEOUTS) => format!(
-                    "no peer that responds can send shard {group}. Start the members that have it, or restore a backup of its keyspace"
+                    "no peer that responds can send shard {group}. Start the members that have it. If this member's log says that \
+                     its volume has no room to copy it, enlarge that and restart. Otherwise restore a backup of its keyspace"
                 ),
                 Some(_) => "looking for peers that have the data".to_owned(),
             };
