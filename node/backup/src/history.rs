@@ -134,6 +134,20 @@ impl ClusterHistory {
         Folder::of(storage, name, Owner::new(&uid).at(self.index.cluster(), indexed.id)).await
     }
 
+    /// The time of the cluster's last backup of all keyspaces, and those that it has missed; `None` if it has missed none.
+    ///
+    /// # Errors
+    /// If the storage refuses.
+    pub async fn missed_last(&self, storage: &Storage) -> Result<Option<(u64, Vec<String>)>, BackupError> {
+        let [mut earlier, _] = heartbeats::ConfirmedTimes::around(storage, &self.cluster, u64::MAX).await?;
+        let missed = earlier.next(storage).await?.map(|(time, saved)| {
+            let keyspaces = self.index.keyspaces.iter();
+            let missed = keyspaces.filter(|(name, keyspace)| keyspace.since <= time && !saved.contains(*name));
+            (time, Vec::from_iter(missed.map(|(name, _)| name.clone())))
+        });
+        Ok(missed.filter(|(_, names)| !names.is_empty()))
+    }
+
     /// All orders that the cluster has recorded, also after the time of the index.
     ///
     /// # Errors

@@ -8,7 +8,7 @@ use althing_admin::DEFAULT_KEYSPACE;
 use althing_admin::tenants::{OrderState, TenantList, TenantPhase};
 use althing_admin::transfer::{TransferReport, cluster_in_use};
 use althing_admin::{KeyspaceRequest, KeyspaceStatus, Partitioning};
-use althing_backup::catalog::Point;
+use althing_backup::catalog::{Point, date};
 use althing_backup::history::ClusterHistory;
 use althing_backup::lineage::Lineage;
 use althing_backup::owners::name_of;
@@ -41,6 +41,14 @@ pub(crate) async fn history(
     until: Option<u64>,
 ) -> Result<ClusterHistory, TransferError> {
     let found = ClusterHistory::find(storage, clusters.0, clusters.1, until.unwrap_or(u64::MAX)).await?;
+    if let Some(found) = found.as_ref().filter(|_| until.is_none())
+        && let Some((time, names)) = found.missed_last(storage).await?
+    {
+        let (time, names) = (date(time), some_of(&names));
+        warn!(
+            "the last backup of all keyspaces, at {time}, has missed {names}; only an earlier state of these is saved"
+        );
+    }
     found.ok_or_else(|| {
         let when = if until.is_some() { " up to that time" } else { "" };
         TransferError::new(format!(

@@ -160,6 +160,9 @@ async fn a_window_begins_with_a_run_that_has_saved_all_keyspaces_and_has_an_inde
             tenants.iter().map(keyspace),
         );
         heartbeats.write(&id(1), keyspaces.collect(), time, None).await.unwrap();
+        let history = ClusterHistory::find(&storage, None, None, u64::MAX).await.unwrap();
+        let missed = history.unwrap().missed_last(&storage).await.unwrap();
+        assert_eq!(missed, (time == 20).then(|| (20, vec!["blue".to_owned()])));
     }
     let first = async |earliest, failing| {
         let found = index.first_whole_time(&storage, &daily, earliest, |keyspace| keyspace.id == failing);
