@@ -320,6 +320,7 @@ fn event_lines(mut events: Vec<Event>) -> Vec<String> {
 /// The events, then the operator's reasons, so that these stay visible at the end of the output. Pure.
 fn why(cluster: &RaftCluster, layouts: &[ShardLayout], events: Vec<Event>) -> Vec<String> {
     let mut lines = event_lines(events);
+    lines.extend(tenant::certificate_notice(cluster));
     match &cluster.status {
         None => lines.push(
             "The operator has not looked at it yet; if this stays, see whether it runs: kubectl get deployments -A -l app.kubernetes.io/name=althing-operator".to_owned(),

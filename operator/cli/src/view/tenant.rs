@@ -149,19 +149,30 @@ fn space(layout: &ShardLayout, status: &ShardLayoutStatus) -> String {
 }
 
 fn backups(status: &ShardLayoutStatus) -> String {
-    let backup = status.backup.as_ref();
-    let Some(window) = backup.and_then(|backup| backup.restorable.as_ref()) else {
+    let Some(backup) = &status.backup else {
+        return "Backups: its cluster has no schedule.".to_owned();
+    };
+    let Some(window) = &backup.restorable else {
         return "Backups: no schedule has saved it.".to_owned();
     };
     let from = window.from.as_ref().map(|from| format!(" from {}", from.0));
-    let saver = backup.and_then(|backup| backup.cluster.as_ref());
-    let saver = saver.map(|cluster| format!(", saved by RaftCluster {cluster}"));
+    let saver = backup
+        .cluster
+        .as_ref()
+        .map(|cluster| format!(", saved by RaftCluster {cluster}"));
     format!(
         "Backups: restorable{} until {}{}.",
         from.unwrap_or_default(),
         window.until.0,
         saver.unwrap_or_default()
     )
+}
+
+/// What clients must know of a cluster's certificates, such as a time by which to restart.
+pub(crate) fn certificate_notice(cluster: &RaftCluster) -> Option<String> {
+    let condition = find(&cluster.status.as_ref()?.conditions, "CertificatesValid")?;
+    let Condition { reason, message, .. } = condition;
+    (*reason != althing_plan::Reason::Valid).then(|| format!("Certificates ({reason}): {message}."))
 }
 
 /// The facts, then the condition `Ready`, then all that fails.
@@ -187,6 +198,7 @@ pub(crate) fn why(cluster: &RaftCluster, layout: &ShardLayout, orders: &TenantOr
     let (failing, others): (Vec<_>, Vec<_>) = schedules.chain(orders.transfers(layout)).partition(|line| line.fails);
     lines.extend(others.into_iter().map(|line| line.text));
     lines.extend(suggested_splits(layout));
+    lines.extend(certificate_notice(cluster));
     if outdated(&layout.metadata, status.observed_generation) {
         lines.push("The newest spec is not seen yet; this is about an older one.".to_owned());
     }
@@ -240,7 +252,7 @@ mod tests {
             "orders",
             json!({"version": "0.2.0", "storage": {"size": "1Gi"}}),
             none.clone(),
-            ready,
+            ("CertificatesValid", "AuthorityChanges", "clients must restart"),
         );
         let status = json!({
             "endpoint": "blue-keyspace.shop.svc:2379", "clientCAs": ["a"], "admitsClusterClients": false, "bytes": 1024,
@@ -277,6 +289,7 @@ mod tests {
             Space: about 1.0 KiB, of a quota of 1Gi.
             Backups: restorable until 1970-01-01T00:10:00Z, saved by RaftCluster orders.
             RaftRestore blue (Complete): it is done.
+            Certificates (AuthorityChanges): clients must restart.
             Ready is True (AsDeclared): it serves.
             It is not being saved: a backup has been due since 1970-01-01T00:10:00Z.
             RaftBackupSchedule blue is degraded (FollowFailed): no such bucket.
