@@ -68,7 +68,7 @@ impl Files<'_> {
         let is_waiting = held.is_some() || pause.as_ref().is_some_and(ends_soon) || self.awaited_root().is_some();
         let former_root = self.former_root_ends(now).map(|ends| {
             format!(
-                "the trust root is new, and the clients of tenants must restart before {}",
+                "the trust root is new, and the clients of tenants must restart before {}, and before members change to another CA",
                 day(ends)
             )
         });
@@ -96,7 +96,10 @@ impl Files<'_> {
                 }
                 CertificateSource::Secret(name) => format!("put a new one into Secret {name}"),
             },
-            pause: pause.or(former_root),
+            pause: pause
+                .into_iter()
+                .chain(former_root)
+                .reduce(|one, other| format!("{one}; {other}")),
             are_clients_moving: self.are_clients_moving(),
         }
     }

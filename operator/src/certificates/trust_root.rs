@@ -2,7 +2,7 @@
 //! behind their certificates. So a tenant's clients accept the members of every cluster, and no member accepts another cluster's.
 //!
 //! Contract: the Secret has no owner, and the operator never changes it. A ConfigMap of the same name has its certificate, and tells a
-//! lost root from the first one: there is a new root only when both are gone.
+//! lost root from the first one: there is a new root only when both are gone. It also keeps a replaced root from coming back with an old backup.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -52,6 +52,13 @@ impl TrustRoot {
         let Some(root) = secrets::pair(&secret, OWN).filter(issue::is_root).map(Self::of) else {
             return Ok(Err(unavailable("has no root that the operator has made", namespace)));
         };
+        let recorded = record
+            .as_ref()
+            .and_then(|record| record.data.as_ref()?.get(names::ENTRY_AUTHORITIES));
+        let recorded = recorded.map(|pem| bundle(pem.as_bytes())).unwrap_or_default();
+        if !recorded.is_empty() && recorded != root.anchor {
+            return Ok(Err(not_recorded(namespace)));
+        }
         let data = Some(BTreeMap::from([(
             names::ENTRY_AUTHORITIES.to_owned(),
             root.certificate(),
@@ -107,6 +114,18 @@ fn unavailable(flaw: &str, namespace: &str) -> Held {
         message: format!(
             "Secret {name}, the trust root of this namespace's tenants, {flaw}; restore it. For a new root, after which the clients of all \
              tenants must restart, run `kubectl delete secret,configmap {name} --ignore-not-found --namespace {namespace}`"
+        ),
+        passes: false,
+    }
+}
+
+fn not_recorded(namespace: &str) -> Held {
+    let name = names::TRUST_ROOT;
+    Held {
+        reason: Reason::SecretUnavailable,
+        message: format!(
+            "Secret {name} has another trust root than the one in use, perhaps one that was replaced; restore the newest backup of it. \
+             If tenants are to trust this one, run `kubectl delete configmap {name} --namespace {namespace}`, and restart their clients"
         ),
         passes: false,
     }

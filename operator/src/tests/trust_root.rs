@@ -184,6 +184,17 @@ async fn a_lost_root_is_reported_until_it_is_restored_or_a_person_asks_for_anoth
     assert_ne!(entry(&harness, ROOT, "tls.crt"), root);
     let told = message(&harness, "CertificatesValid");
     assert!(told.contains("clients of tenants must restart before"), "{told}");
+
+    let replacement = entry(&harness, ROOT, "tls.crt");
+    harness.remove("secrets", ROOT);
+    harness.foreign("secrets", saved);
+    harness.restart();
+    rounds(&mut harness, 3).await;
+    let told = message(&harness, "Ready");
+    assert!(told.contains("perhaps one that was replaced"), "{told}");
+    assert_eq!(entry(&harness, "blue-keyspace", "ca.crt"), replacement);
+    harness.remove("configmaps", ROOT);
+    follow_root(&mut harness, 34, &replacement).await;
 }
 
 #[tokio::test]
