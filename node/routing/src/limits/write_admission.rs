@@ -93,16 +93,14 @@ pub(crate) async fn admitted_within<T>(
 #[derive(Default)]
 struct UnderWay {
     bytes: u64,
-    /// Bytes that count until a time.
-    abandoned: (u64, Now),
+    /// Bytes that count until a time. Each is a command that copies, so there are few.
+    abandoned: Vec<(u64, Now)>,
 }
 
 impl UnderWay {
     fn total(&mut self, now: Now) -> u64 {
-        if self.abandoned.1 <= now {
-            self.abandoned.0 = 0;
-        }
-        self.bytes + self.abandoned.0
+        self.abandoned.retain(|(_, until)| now < *until);
+        self.bytes + self.abandoned.iter().map(|(bytes, _)| bytes).sum::<u64>()
     }
 }
 
@@ -148,9 +146,9 @@ impl Drop for CountedWrite {
         for under_way in [&self.window.under_way, &*self.member] {
             let mut under_way = under_way.lock();
             under_way.bytes -= self.bytes;
-            if let Some(until) = self.lingers_until {
-                under_way.abandoned = (under_way.abandoned.0 + self.bytes, under_way.abandoned.1.max(until));
-            }
+            under_way
+                .abandoned
+                .extend(self.lingers_until.map(|until| (self.bytes, until)));
         }
     }
 }
@@ -361,6 +359,25 @@ mod tests {
             }
         }
         under_way
+    }
+
+    #[test]
+    fn an_abandoned_write_counts_no_longer_because_later_ones_are_abandoned_too() {
+        let (member, at) = (Arc::<Mutex<UnderWay>>::default(), |seconds| {
+            Now::default().after(Duration::from_secs(seconds))
+        });
+        for until in [2, 3] {
+            let window = Arc::<WriteWindow>::default();
+            window.under_way.lock().bytes += MIB;
+            member.lock().bytes += MIB;
+            drop(CountedWrite {
+                window,
+                member: Arc::clone(&member),
+                bytes: MIB,
+                lingers_until: Some(at(until)),
+            });
+        }
+        assert_eq!([1, 2, 3].map(|now| member.lock().total(at(now))), [2 * MIB, MIB, 0]);
     }
 
     #[test]
