@@ -96,3 +96,11 @@ fn a_change_after_a_long_silence_gets_a_heartbeat_within_a_minute() {
         );
     }
 }
+
+#[test]
+fn a_heartbeat_keeps_its_stored_form() {
+    let stored = r#"{"format":2,"cluster":"a","writer":"daily","time":30,"first":10,"later":{"2":20},"aliveUntil":210,"next":210,"keyspaces":{"2":{"name":"blue","saved":{"time":30,"revision":7}}}}"#;
+    let read: Heartbeat = serde_json::from_str(stored).unwrap();
+    assert_eq!([1, 2].map(|id| read.since(id)), [10, 20]);
+    assert_eq!(serde_json::to_string(&read).unwrap(), stored);
+}

@@ -714,3 +714,18 @@ fn what_a_rollback_leaves_is_erased_within_the_hour_and_is_in_no_list() {
         (0, None)
     );
 }
+
+#[test]
+fn the_history_policies_of_a_keyspace_keep_their_stored_form() {
+    for compaction in [
+        r#""byClients""#,
+        r#""required""#,
+        r#"{"millis":300000}"#,
+        r#"{"revisions":9}"#,
+    ] {
+        let policy = format!(r#"{{"compaction":{compaction},"progressIntervalMillis":5000}}"#);
+        let stored = format!(r#"{{"declared":{policy},"inherited":{policy}}}"#);
+        let read: crate::map::KeyspaceHistory = serde_json::from_str(&stored).unwrap();
+        assert_eq!(serde_json::to_string(&read).unwrap(), stored);
+    }
+}
