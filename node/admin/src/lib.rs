@@ -14,6 +14,7 @@ pub mod disruption;
 pub mod dns;
 pub mod history;
 mod history_policy;
+pub mod homes;
 pub mod host_names;
 #[cfg(feature = "client")]
 pub mod http;

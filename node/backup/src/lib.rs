@@ -12,6 +12,7 @@
 //! KEYSPACE@UID/...                                  the same for another tenant of the name
 //! _cluster/TIME-CLUSTER.json                        the keyspaces of a whole cluster from then on, with their layouts
 //! _heartbeats/CLUSTER-SCOPE/TIME-WRITER-ID.json     until when the newest backups were current
+//! _homes/VERSION.json                               which cluster may serve each tenant
 //! ```
 //!
 //! Revisions have twenty digits, so that names are in their order. No object is written twice. The manifest is written last, and names
@@ -43,6 +44,7 @@ pub mod format;
 pub mod fuzz;
 pub mod heartbeats;
 pub mod history;
+pub mod homes;
 pub mod lineage;
 pub mod manifest;
 mod moves;

@@ -33,6 +33,14 @@ pub(crate) async fn read(storage: &Storage, folder: &str, backups: &[Manifest]) 
     Ok(moves)
 }
 
+/// The last move of a folder's tenant that a full backup has followed: its revision, and its target.
+pub(crate) async fn last_arrival(storage: &Storage, folder: &str) -> Result<Option<(Revision, String)>, BackupError> {
+    let fulls = storage.list_kinds(folder, &["full"]).await?.0.manifests;
+    let arrival = read(storage, folder, &fulls).await?.pop_last().map(Revision);
+    let first_after = |arrival: Revision| fulls.into_iter().find(|full| full.content.through() >= arrival);
+    Ok(arrival.zip(arrival.and_then(first_after).map(|full| full.cluster)))
+}
+
 /// Leaves out the backups that a move separates from the point. Returns when those of the next home begin.
 pub(crate) async fn narrow(
     storage: &Storage,

@@ -362,6 +362,12 @@ impl Folder {
         Some(own.max_by_key(|(_, history)| history.newest)?.0.as_str())
     }
 
+    /// The revision of a cluster's newest full backup.
+    pub(crate) fn last_full(&self, cluster: &str) -> Option<Revision> {
+        let history = self.histories.get(cluster);
+        Some(history.filter(|history| !history.keyspace_ids.is_empty())?.newest)
+    }
+
     pub(crate) fn last_keyspace(&self, cluster: &str) -> Option<u32> {
         self.histories
             .get(cluster)?

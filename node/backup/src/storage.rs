@@ -22,7 +22,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use location::Location;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{Error, GetOptions, ObjectStore, PutOptions};
+use object_store::{Error, GetOptions, ObjectStore, PutMode};
 use serde::de::DeserializeOwned;
 use std::fs::{DirBuilder, File, Permissions};
 use std::io;
@@ -129,14 +129,26 @@ impl Storage {
     /// # Errors
     /// After all tries.
     pub async fn write(&self, path: &str, bytes: Bytes) -> Result<(), BackupError> {
-        let at = self.at(path);
+        self.put(path, bytes, PutMode::Overwrite).await.map(drop)
+    }
+
+    /// Writes an object unless there is one, and returns whether it has. After a lost response, the one that is there may be its own.
+    pub(crate) async fn create(&self, path: &str, bytes: Bytes) -> Result<bool, BackupError> {
+        self.put(path, bytes, PutMode::Create).await
+    }
+
+    async fn put(&self, path: &str, bytes: Bytes, mode: PutMode) -> Result<bool, BackupError> {
+        let (at, may_exist) = (self.at(path), mode == PutMode::Create);
         // Before each write: the store deletes a folder with its last object, and would make it again for all users.
         self.make_folder(&at).map_err(|error| BackupError::Storage {
             object: path.to_owned(),
             why: format!("its folder cannot be made: {error}; check that this user may write there"),
         })?;
-        let written = self.store.put_opts(&at, bytes.into(), PutOptions::default()).await;
-        written.map(drop).map_err(|error| failed(path, &error))
+        match self.store.put_opts(&at, bytes.into(), mode.into()).await {
+            Ok(_) => Ok(true),
+            Err(Error::AlreadyExists { .. }) if may_exist => Ok(false),
+            Err(error) => Err(failed(path, &error)),
+        }
     }
 
     /// Reads an object.

@@ -33,6 +33,7 @@ mod end_state;
 mod ended_leases;
 mod fleet;
 mod histories;
+mod homes;
 mod merged_segments;
 mod saved_users;
 mod successors;

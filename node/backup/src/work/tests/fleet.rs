@@ -12,12 +12,12 @@ use althing_admin::tenants::{TenantInfo, TenantList, state_id};
 
 const NOW: u64 = 1_000;
 
-fn id(cluster: u64) -> String {
+pub(super) fn id(cluster: u64) -> String {
     format!("{cluster:016x}")
 }
 
 /// A tenant with the UID of this keyspace.
-fn tenant(name: &str, cluster: u64, keyspace_id: u32) -> (TenantInfo, Etcd) {
+pub(super) fn tenant(name: &str, cluster: u64, keyspace_id: u32) -> (TenantInfo, Etcd) {
     let etcd = Etcd::new(3);
     etcd.change(|history| (history.cluster, history.keyspace_id) = (cluster, Some(keyspace_id)));
     let info = TenantInfo {
@@ -30,7 +30,7 @@ fn tenant(name: &str, cluster: u64, keyspace_id: u32) -> (TenantInfo, Etcd) {
 }
 
 /// Keeps one full backup. Returns its folder.
-async fn save(storage: &Storage, (info, etcd): &(TenantInfo, Etcd)) -> String {
+pub(super) async fn save(storage: &Storage, (info, etcd): &(TenantInfo, Etcd)) -> String {
     let head = etcd.head().await.unwrap();
     let folder = claim(storage, &info.name, &info.uid, &head, true).await.unwrap();
     let backups = Backups {
@@ -48,7 +48,12 @@ async fn save(storage: &Storage, (info, etcd): &(TenantInfo, Etcd)) -> String {
     folder
 }
 
-async fn write_index(storage: &Storage, cluster: u64, tenants: &[&(TenantInfo, Etcd)], since: u64) -> ClusterIndex {
+pub(super) async fn write_index(
+    storage: &Storage,
+    cluster: u64,
+    tenants: &[&(TenantInfo, Etcd)],
+    since: u64,
+) -> ClusterIndex {
     let list = TenantList {
         cluster: id(cluster),
         tenants: tenants.iter().map(|(info, _)| info.clone()).collect(),

@@ -1,0 +1,78 @@
+//! What a cluster's agent tells the operator about the homes of tenants, as its backup location records them.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The agent's last reading of the location. Times are in seconds since 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct HomeReport {
+    /// Since that reading began; `None` before the first one has succeeded.
+    pub age_seconds: Option<u64>,
+    /// Why the reading after it has failed.
+    pub failure: Option<String>,
+    /// When the location got its first record.
+    pub created_at: Option<u64>,
+    /// The id of the cluster that was promoted in place of this one.
+    pub superseded_by: Option<String>,
+    /// Whether this namespace may create tenants.
+    pub creates_names: bool,
+    /// By the names of keyspaces, without the free ones.
+    pub names: BTreeMap<String, NameStanding>,
+    /// The clusters outside of this namespace that have tenants, or may create them.
+    pub other_homes: Vec<OtherHome>,
+}
+
+/// What the location says of a keyspace's name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum NameStanding {
+    /// A new tenant may get it.
+    Free,
+    /// No tenant has it, and only another site may create one.
+    Reserved,
+    /// Its tenant is this cluster's.
+    Here,
+    /// Its tenant is in the `RaftCluster` of this name, in the same namespace.
+    Peer(String),
+    /// Its tenant is in the cluster of this id.
+    Elsewhere(String),
+    /// The same, but this cluster serves a keyspace of the name too.
+    Conflict(String),
+    /// It is promoted to this namespace, and the agent loads its closed keyspace. With the last failure of that.
+    Due(Option<String>),
+    /// It is this namespace's, but the agent does not load it, for this reason.
+    Unloadable(String),
+    /// It has backups, and no record says whose they are.
+    Unrecorded,
+    /// The location cannot be asked, for this reason.
+    Unknown(String),
+}
+
+/// A cluster that a promotion can replace.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct OtherHome {
+    /// Its id.
+    pub cluster: String,
+    /// Its name; `None` if only its backups are known.
+    pub name: Option<String>,
+    /// Its keyspaces, with `default`.
+    pub keyspaces: usize,
+    /// Until when its last heartbeat shows them as saved.
+    pub saved_until: Option<u64>,
+}
+
+impl HomeReport {
+    /// That of a keyspace's name.
+    #[must_use]
+    pub fn standing(&self, name: &str) -> NameStanding {
+        let unused = if self.creates_names {
+            NameStanding::Free
+        } else {
+            NameStanding::Reserved
+        };
+        self.names.get(name).cloned().unwrap_or(unused)
+    }
+}
