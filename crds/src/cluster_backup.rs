@@ -5,7 +5,9 @@
     reason = "the derives write `pub` items of their own into this private module"
 )]
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::raft_backup_schedule::day;
@@ -49,9 +51,68 @@ pub struct ClusterBackup {
     /// Changes to the pods of the Jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_template: Option<JobPodTemplate>,
+    /// Makes this namespace the home of other clusters' tenants. `kubectl althing promote` writes it. It acts once, so it can stay.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promotion: Option<Promotion>,
+}
+
+/// An order to replace clusters that have saved to the same location.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[x_kube(validation = Rule::new("self.force")
+    .message("spec.backup.promotion gives up all writes that its sources have not saved, and stops these clusters; consent with force: true"))]
+pub struct Promotion {
+    /// The ids of the clusters to replace, from status.location.otherHomes.
+    #[schemars(
+        length(min = 1, max = 256),
+        inner(regex(pattern = "^[0-9a-f]{16}$"), length(max = 16))
+    )]
+    pub from: Vec<String>,
+    /// The status.clusterId of this cluster. Any other cluster ignores the order.
+    #[schemars(regex(pattern = "^[0-9a-f]{16}$"), length(max = 16))]
+    pub to: String,
+    /// Consents to the loss of all writes that they have not saved.
+    pub force: bool,
+}
+
+/// What the location of `spec.backup` records.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct LocationStatus {
+    /// When it got its first record. A recent time after a loss means that the folder is mistyped, or has expired.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub created_at: Option<Time>,
+    /// The id of the cluster that was promoted in place of this one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub superseded_by: Option<String>,
+    /// The clusters outside of this namespace that have tenants there, or may create them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub other_homes: Vec<OtherHomeStatus>,
+}
+
+/// A cluster that a promotion can replace.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct OtherHomeStatus {
+    /// Its id.
+    pub cluster_id: String,
+    /// Its name, unless only its backups are known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// Its keyspaces, with `default`.
+    pub keyspaces: i32,
+    /// Until when its last heartbeat shows them as saved. Later changes may be saved too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub saved_until: Option<Time>,
 }
 
 impl ClusterBackup {
+    /// Whether it records the homes of tenants. A volume belongs to one site, so it is only a copy.
+    #[must_use]
+    pub fn records_homes(&self) -> bool {
+        self.storage.volume.is_none()
+    }
+
     /// The schedule that carries it out for the cluster of this name.
     #[must_use]
     pub fn schedule(&self, cluster: &str) -> RaftBackupScheduleSpec {

@@ -38,7 +38,7 @@ pub use backup_storage::{
     AzureStorage, BackupCluster, BackupRetention, BackupRunStatus, BackupStorage, GcsStorage, RestorableWindow,
     S3Storage, VolumeStorage,
 };
-pub use cluster_backup::ClusterBackup;
+pub use cluster_backup::{ClusterBackup, LocationStatus, OtherHomeStatus, Promotion};
 pub use cron_schedule::CronSchedule;
 pub use job_pod_template::JobPodTemplate;
 pub use keyspace_access::{

@@ -132,6 +132,12 @@ pub fn cluster_schedule(cluster: &str) -> String {
     shortened(format!("{cluster}-cluster"), cluster, MAX_SCHEDULE_LENGTH)
 }
 
+/// The Job of a cluster's agent at its backup location.
+#[must_use]
+pub fn agent_job(cluster: &str) -> String {
+    shortened(format!("{cluster}-agent"), cluster, MAX_NAME_LENGTH)
+}
+
 /// Names may differ at their ends only, so one that is cut ends with a digest of its `own` part. This is FNV-1a, 32 bits.
 fn shortened(mut name: String, own: &str, max: usize) -> String {
     if name.len() <= max {

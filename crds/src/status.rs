@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::pod_template::{PodTemplate, any_object};
 
 /// Status of a `RaftCluster`. Written by the operator only. Its memory is `clusterId`, `bootstrapped`, `image`, `served`,
-/// `trial`, `lastValidSpec`, `rejectedImage` and `tenants`; the rest can be observed again.
+/// `trial`, `lastValidSpec`, `rejectedImage`, `tenants` and `location.supersededBy`; the rest can be observed again.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 #[schemars(transform = without_default_count)]
@@ -70,6 +70,9 @@ pub struct RaftClusterStatus {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub undeclared_keyspaces: Vec<KeyspaceSummary>,
+    /// What the location of `spec.backup` records; the last known state.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub location: Option<crate::LocationStatus>,
 }
 
 /// With a default, the API server would show an unknown number of members as 0.

@@ -113,7 +113,10 @@ sections:
       BackedUp NoBackup: The schedule has a complete full backup, or none yet. In `KeyspacesCovered`, the same of every keyspace. For a move, nothing would save the tenant at its target.
       Idle: The schedule has no run in progress.
       Restoring RestoreFailed: A restore is under way, or fails; for a layout also that of its cluster. Clients are refused.
-      SharedLocation: Another cluster saves the same tenants to the schedule's storage. Give the copy another folder.
+      SharedLocation: Another cluster saves the same tenants to this storage, or is their home. Give the copy another folder.
+      LocationPending: A new cluster or tenant waits until the backup location has said that its name is free.
+      HomeElsewhere: The backup location has a tenant of this name, or belongs to another site. The message says how to get it.
+      Superseded: Another cluster was promoted in place of this one, so its members are stopped. Their volumes are kept.
       BackupFailed FollowFailed TestFailed: The schedule's full backup, continuous backup or restore test failed.
   - title: KeyspaceMigration
     names:

@@ -11,6 +11,7 @@ use kube::Client;
 use kube::runtime::events::{Recorder, Reporter};
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::backup::agent::AgentReports;
 use crate::backup::{RecordedOrders, TenantBackups};
 use crate::certificates::Standing;
 use crate::cluster::memory::Memory;
@@ -59,6 +60,7 @@ pub(crate) struct Context {
     pub(crate) secret_watch: SecretWatch,
     pub(crate) recorded_orders: RecordedOrders,
     pub(crate) tenant_backups: TenantBackups,
+    pub(crate) agents: AgentReports,
     /// By `namespace/cluster`.
     notes: Mutex<BTreeMap<String, ClusterNotes>>,
 }
@@ -104,6 +106,7 @@ impl Context {
             secret_watch: SecretWatch::default(),
             recorded_orders: RecordedOrders::default(),
             tenant_backups: TenantBackups::default(),
+            agents: AgentReports::default(),
             notes: Mutex::default(),
         }
     }
@@ -144,6 +147,7 @@ impl Context {
         self.memory.forget(&key);
         self.standings().remove(&key);
         self.notes().remove(&key);
+        self.agents.forget(&key);
         self.keyspace_secrets().remove(&key);
         self.metrics.forget(namespace, name);
         let layouts = self.layouts.of(namespace, name).unwrap_or_default();

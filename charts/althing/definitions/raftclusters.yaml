@@ -429,6 +429,37 @@ spec:
                           type: object
                         type: array
                     type: object
+                  promotion:
+                    description: >-
+                      Makes this namespace the home of other clusters' tenants. `kubectl althing
+                      promote` writes it. It acts once, so it can stay.
+                    nullable: true
+                    properties:
+                      force:
+                        description: Consents to the loss of all writes that they have not saved.
+                        type: boolean
+                      from:
+                        description: The ids of the clusters to replace, from status.location.otherHomes.
+                        items:
+                          maxLength: 16
+                          pattern: ^[0-9a-f]{16}$
+                          type: string
+                        maxItems: 256
+                        minItems: 1
+                        type: array
+                      to:
+                        description: The status.clusterId of this cluster. Any other cluster ignores the order.
+                        maxLength: 16
+                        pattern: ^[0-9a-f]{16}$
+                        type: string
+                    required:
+                    - force
+                    - from
+                    - to
+                    type: object
+                    x-kubernetes-validations:
+                    - message: "spec.backup.promotion gives up all writes that its sources have not saved, and stops these clusters; consent with force: true"
+                      rule: self.force
                   storage:
                     description: Where backups are stored. Its folder is required.
                     properties:
@@ -2405,7 +2436,7 @@ spec:
           status:
             description: |-
               Status of a `RaftCluster`. Written by the operator only. Its memory is `clusterId`, `bootstrapped`, `image`, `served`,
-              `trial`, `lastValidSpec`, `rejectedImage` and `tenants`; the rest can be observed again.
+              `trial`, `lastValidSpec`, `rejectedImage`, `tenants` and `location.supersededBy`; the rest can be observed again.
             nullable: true
             properties:
               activity:
@@ -2500,6 +2531,53 @@ spec:
                 description: The leader's name.
                 nullable: true
                 type: string
+              location:
+                description: What the location of `spec.backup` records; the last known state.
+                nullable: true
+                properties:
+                  createdAt:
+                    description: >-
+                      When it got its first record. A recent time after a loss means that the folder
+                      is mistyped, or has expired.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  otherHomes:
+                    description: >-
+                      The clusters outside of this namespace that have tenants there, or may create
+                      them.
+                    items:
+                      description: A cluster that a promotion can replace.
+                      properties:
+                        clusterId:
+                          description: Its id.
+                          type: string
+                        keyspaces:
+                          description: Its keyspaces, with `default`.
+                          format: int32
+                          type: integer
+                        name:
+                          description: Its name, unless only its backups are known.
+                          nullable: true
+                          type: string
+                        savedUntil:
+                          description: >-
+                            Until when its last heartbeat shows them as saved. Later changes may be saved
+                            too.
+                          format: date-time
+                          nullable: true
+                          type: string
+                      required:
+                      - clusterId
+                      - keyspaces
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  supersededBy:
+                    description: The id of the cluster that was promoted in place of this one.
+                    nullable: true
+                    type: string
+                type: object
               members:
                 default: []
                 description: The members, by ordinal.

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
 
 use althing_harness::command::{run, wait_until};
 use serde::{Deserialize, Serialize};
@@ -10,6 +12,7 @@ use serde_json::{Value, json};
 use crate::backups::cli;
 use crate::build::{Build, CLI};
 use crate::cluster::{Cluster, FIRST_MEMBER, TIMEOUT, list};
+use crate::loads::Running;
 use crate::proxy::{Fault, Proxy};
 use crate::volumes::assert_not_rebuilt;
 use crate::{archive, records};
@@ -133,10 +136,38 @@ async fn a_moved_tenants_released_backups_restore_from_both_of_its_clusters() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_promotion_from_a_released_location_follows_a_move_that_the_lost_source_never_saved() {
+    for file in records::all(BACKUPS) {
+        let (backups, record) = archive::unpack::<TenantLivesRecord>(&file);
+        let [location, of_target] = [SOURCE_BACKUPS, TARGET_BACKUPS].map(|location| backups.path().join(location));
+        run(Command::new("cp").arg("-rT").args([&of_target, &location])).unwrap();
+        let cluster = Cluster::bootstrap_as(&Build::Current, &[], "00000000000000c3");
+        for name in [MOVED, DELETED] {
+            let closed = json!({"shards": 1, "loading": true});
+            cluster.call_leader("PUT", &format!("/v1/keyspaces/{name}"), &closed);
+        }
+        let flags = "--cluster-id=00000000000000c3 --cluster-name=cp --object=o --promoted-from=00000000000000c1 --status-port=0";
+        let mut agent = cli(&Build::Current, "agent", &location, &cluster);
+        let _agent = Running(agent.args(flags.split(' ')).spawn().unwrap());
+        for (name, home) in [(MOVED, &record.target), (DELETED, &record.source)] {
+            let client = cluster.client(0, name);
+            let served = tokio::time::timeout(TIMEOUT, async {
+                while client.range("a", "b").await.is_err() {
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                }
+            });
+            served.await.unwrap();
+            assert_eq!(client.contents().await, record.contents[name]);
+            assert_eq!(named(&tenants(&cluster), name)["uid"], named(home, name)["uid"]);
+        }
+    }
+}
+
 /// Restores a copy of [`MOVED`], and kills the command when the keys are loaded. Returns the id of its load.
 fn stage_load(release: &Build, cluster: &Cluster, location: &Path) -> u64 {
     let proxy = Proxy::new(cluster.admin_address(0), Fault::Hold("/end"));
-    let mut restore = std::process::Command::new(release.binary(CLI));
+    let mut restore = Command::new(release.binary(CLI));
     restore.env_clear().env("HOME", cluster.directory());
     restore.arg("restore").arg(location).args([
         format!("--endpoint={}", cluster.client_address(0)),
@@ -178,7 +209,7 @@ async fn helper_record_tenant_lives() {
     run(cli(&release, "backup", &at_source, &source).arg("--all-keyspaces")).unwrap();
     let load = stage_load(&release, &source, &at_source);
 
-    let mut migrate = std::process::Command::new(release.binary(CLI));
+    let mut migrate = Command::new(release.binary(CLI));
     migrate.env_clear().env("HOME", source.directory()).args([
         "migrate".to_owned(),
         format!("--keyspace={MOVED}"),

@@ -15,13 +15,13 @@ use crate::l_tenants::{address, client, layout};
 use crate::m_lost_data::Keyspace;
 use crate::m_whole_cluster::{apply, object, s3_secret, source, wait_saved};
 
-const FOLDER: &str = "fleet";
+pub(crate) const FOLDER: &str = "fleet";
 /// Where kube-apiserver keeps the objects that the scenario writes.
 pub(crate) const WRITTEN_KEYS: &str = "/registry/configmaps/default/";
 /// To within which a time is restored.
 pub(crate) const PRECISION: Duration = Duration::from_secs(5);
 
-fn storage(s3: &S3Server) -> Value {
+pub(crate) fn storage(s3: &S3Server) -> Value {
     let mut storage = source(s3)["storage"].take();
     storage["s3"]["folder"] = FOLDER.into();
     storage

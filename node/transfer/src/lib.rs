@@ -6,6 +6,7 @@
 //! | [`restore`] | restores a keyspace or a cluster, or rolls a tenant back |
 //! | [`import`] | loads a keyspace from an etcd, or from its snapshot file |
 //! | [`migration`] | moves a tenant that serves, from another cluster or from an etcd |
+//! | [`agent`] | records the homes of a cluster's tenants, and loads those that are promoted to it |
 //!
 //! Contract: a transfer that fails or is interrupted undoes its work, or says what it has left. It prints nothing: notices are events of
 //! `tracing`, and its [`Frontend`] shows the progress.
@@ -16,6 +17,7 @@
 // It waits, and reads clocks and files.
 #![allow(clippy::disallowed_methods)]
 
+pub mod agent;
 pub mod backup;
 mod destination;
 mod endpoints;
@@ -27,6 +29,7 @@ pub mod migration;
 pub mod restore;
 mod resume_file;
 mod stages;
+mod status_port;
 
 pub use endpoints::{Credentials, Endpoints};
 pub use error::TransferError;

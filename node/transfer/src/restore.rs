@@ -18,8 +18,9 @@ use althing_backup::work::restore::{Restore as Restoration, RestoreOptions, Rest
 use althing_backup::work::{Clients, Report};
 use tracing::{info, warn};
 
-pub(crate) use self::cluster::history as cluster_history;
+pub(crate) use self::cluster::{CONCURRENT_LOADS_MAX, history as cluster_history};
 use self::identity::LoadTarget;
+pub(crate) use self::identity::{has_other_recipients, recipients};
 pub use self::rollback::RollbackOrder;
 use crate::destination::{self, Destination, Origin};
 use crate::endpoints::Endpoints;
@@ -137,7 +138,7 @@ impl RestoreRun<'_> {
         let target = LoadTarget {
             list: &list,
             keyspace: &endpoints.keyspace,
-            recipients: identity::recipients(status.as_ref()),
+            recipients: recipients(status.as_ref()),
         };
         identity::check(request, &mut Lineage::new(self.storage), target, &folder, &found.0).await?;
         self.load(endpoints, &list, &folder, request.point, found).await

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use althing_admin::homes::NameStanding;
 use althing_crds::names::{ANNOTATION_TENANT, DEFAULT_KEYSPACE};
 use althing_crds::{BackupCluster, RaftCluster, RaftRestore, RaftRestoreSpec, RestoreSource, ShardLayout};
 use althing_plan::Reason;
@@ -171,6 +172,7 @@ pub(crate) async fn restore_cluster(context: &Context, cluster: &RaftCluster, lo
         return await_end(context, cluster).await;
     }
     let Obstacle { reason, message, stuck } = match &cluster.spec.restore_from {
+        _ if let Some(obstacle) = context.agents.order_obstacle(cluster, DEFAULT_KEYSPACE) => restoring(obstacle.message),
         Some(source) => {
             let wanted = RaftRestore::new(&cluster_restore_name(cluster), spec(source, cluster, DEFAULT_KEYSPACE));
             keep(context, cluster, cluster, wanted, CORRECT_SOURCE).await
@@ -207,9 +209,19 @@ fn awaits(restores: &[RaftRestore], keyspace: &str) -> bool {
         .any(|restore| restore.is_open() && restore.spec.target() == keyspace)
 }
 
+/// Whether a person has ordered a restore of `default`.
+pub(super) async fn is_ordered(context: &Context, cluster: &RaftCluster) -> Result<bool, Error> {
+    Ok(cluster.spec.restore_from.is_some() || awaits(&first_loads(context, cluster).await?, DEFAULT_KEYSPACE))
+}
+
 /// Whether a new cluster is to refuse clients from its first moment, because keys are due for `default`.
 pub(crate) async fn is_born_closed(context: &Context, cluster: &RaftCluster) -> Result<bool, Error> {
-    Ok(cluster.spec.restore_from.is_some() || awaits(&first_loads(context, cluster).await?, DEFAULT_KEYSPACE))
+    match context.agents.standing(cluster, DEFAULT_KEYSPACE) {
+        None | Some(NameStanding::Free) => is_ordered(context, cluster).await,
+        Some(NameStanding::Due(_) | NameStanding::Unloadable(_)) => Ok(true),
+        Some(NameStanding::Unrecorded) if is_ordered(context, cluster).await? => Ok(true),
+        Some(_) => Err(Error::Stale("the backup location has not released the name".into())),
+    }
 }
 
 /// The restore of all keyspaces that the cluster was created with, unless it had ended before the layout was declared.
@@ -267,6 +279,7 @@ pub(crate) async fn pending_restores(
             pod_template: spec.pod_template,
         }),
         awaits_order: awaits(&declared, &layout.spec.keyspace),
+        standing: context.agents.standing(cluster, &layout.spec.keyspace),
     })
 }
 

@@ -114,14 +114,69 @@ pub(super) fn job(
         variables: transfer_variables(details),
         volumes: volumes(wanted, &details.storage, has_tls),
     };
-    let mut details = details.clone();
     if wanted.work == Work::Follow {
-        let annotations = &mut details.pod_template.annotations;
-        annotations
-            .entry(SAFE_TO_EVICT.to_owned())
-            .or_insert_with(|| "true".to_owned());
+        return job_of(name, owner, command, &evictable(details), cluster, settings);
     }
-    job_of(name, owner, command, &details, cluster, settings)
+    job_of(name, owner, command, details, cluster, settings)
+}
+
+/// Builds the Job of a cluster's agent. `flags` say who the cluster is.
+pub(super) fn agent_job(
+    owner: OwnerReference,
+    flags: Vec<String>,
+    details: &Details,
+    cluster: &RaftCluster,
+    settings: &Settings,
+) -> Result<Job, String> {
+    let (name, has_tls) = (cluster.name_any(), cluster.spec.tls.mode != TlsMode::Disabled);
+    let mut arguments = vec!["agent".to_owned(), place(&details.storage)];
+    arguments.extend(admin_flags("", cluster));
+    arguments.push(format!("--status-port={STATUS_PORT}"));
+    arguments.extend(secret_flags(details, cluster));
+    arguments.extend(flags);
+    let loads = Wanted {
+        work: Work::Restore,
+        cluster: name.clone(),
+        keyspace: names::DEFAULT_KEYSPACE.to_owned(),
+        saved_keyspace: None,
+    };
+    let command = JobCommand {
+        work: Work::Follow,
+        arguments,
+        variables: transfer_variables(details),
+        volumes: volumes(&loads, &details.storage, has_tls),
+    };
+    job_of(
+        names::agent_job(&name),
+        owner,
+        command,
+        &evictable(details),
+        cluster,
+        settings,
+    )
+}
+
+/// For a program that never ends: it would keep its node for good.
+fn evictable(details: &Details) -> Details {
+    let mut details = details.clone();
+    let annotations = &mut details.pod_template.annotations;
+    annotations
+        .entry(SAFE_TO_EVICT.to_owned())
+        .or_insert_with(|| "true".to_owned());
+    details
+}
+
+/// The flags that name the files of the certificate, and of the key of the backups.
+fn secret_flags(details: &Details, cluster: &RaftCluster) -> Vec<String> {
+    let mut flags = Vec::new();
+    if cluster.spec.tls.mode != TlsMode::Disabled {
+        let host = names::client_host(&cluster.name_any(), &namespace_of(cluster));
+        flags.extend(certificate_flags("", CERTIFICATES, &host));
+    }
+    if details.storage.key_secret_name.is_some() {
+        flags.push(format!("--key-file={KEY}/{ENTRY}"));
+    }
+    flags
 }
 
 /// What a Job runs.
@@ -271,12 +326,7 @@ fn arguments(wanted: &Wanted, details: &Details, cluster: &RaftCluster, has_tls:
         }
         Work::Backup | Work::Restore | Work::RestoreTest => {}
     }
-    if has_tls {
-        arguments.extend(certificate_flags("", CERTIFICATES, &host));
-    }
-    if details.storage.key_secret_name.is_some() {
-        arguments.push(format!("--key-file={KEY}/{ENTRY}"));
-    }
+    arguments.extend(secret_flags(details, cluster));
     if let Some(keep) = &details.keep {
         arguments.push(format!("--keep={}", keep.backups));
         arguments.extend(keep.days.map(|days| format!("--keep-days={days}")));

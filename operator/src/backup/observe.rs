@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use althing_admin::client::AdminConnector;
+use althing_admin::homes::HomeReport;
 use althing_admin::tenants::TenantList;
 use althing_admin::transfer::TransferReport;
 use althing_crds::{RaftCluster, RaftRestore};
@@ -15,6 +16,7 @@ use k8s_openapi::api::core::v1::{ContainerState, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::ListParams;
 use kube::{Api, Resource, ResourceExt};
+use serde::de::DeserializeOwned;
 
 use super::job::{CONTAINER, STATUS_PORT};
 use super::{ATTEMPT_FAILED, Run};
@@ -105,6 +107,10 @@ pub(super) async fn observe<K: Run>(context: &Context, raw: &K, wanted: &Wanted)
             ahead: ahead(&restores, raw, wanted),
             finalizer: raw.finalizer(),
             free_bytes,
+            location: cluster
+                .as_ref()
+                .filter(|_| wanted.work == Work::Restore && raw.replacement().is_none())
+                .and_then(|cluster| context.agents.order_obstacle(cluster, &wanted.keyspace)),
             awaits_upgrade: tenants.as_ref().is_some_and(|list| !list.is_closed_by_default()),
         },
         tenants,
@@ -164,14 +170,61 @@ fn predates_restore<K: Run>(restores: &[RaftRestore], raw: &K, cluster: &RaftClu
     })
 }
 
-/// Asks a follower how far it is. A NetworkPolicy may prevent that, and it saves all the same.
-async fn progress(admin: &AdminConnector, pods: &[Pod]) -> Option<TransferReport> {
+/// Asks a follower or an agent. A NetworkPolicy may prevent that.
+async fn progress<T: DeserializeOwned>(admin: &AdminConnector, pods: &[Pod]) -> Option<T> {
     // One that is being deleted may be on a lost node, beside its successor.
     let present = pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
     let mut statuses = present.filter_map(|pod| pod.status.as_ref());
     let running = statuses.find(|status| status.phase.as_deref() == Some("Running"))?;
     let address = SocketAddr::new(running.pod_ip.as_ref()?.parse().ok()?, STATUS_PORT);
     admin.at(&format!("http://{address}")).get("/").await.ok()
+}
+
+async fn pods_of(context: &Context, job: &Job) -> Result<Vec<Pod>, Error> {
+    let (pods, name): (Api<Pod>, _) = (
+        Api::namespaced(context.client.clone(), &namespace_of(job)),
+        job.name_any(),
+    );
+    let selected = ListParams::default().labels(&format!("batch.kubernetes.io/job-name={name}"));
+    let pods = pods.list(&selected).await;
+    let mut pods = pods.map_err(Error::kube(format!("list the pods of Job {name}")))?.items;
+    // An earlier Job of this name may have left its own.
+    pods.retain(|pod| {
+        pod.owner_references()
+            .iter()
+            .all(|owner| Some(&owner.uid) == job.metadata.uid.as_ref())
+    });
+    Ok(pods)
+}
+
+/// What has come of asking an agent.
+pub(super) enum AgentAnswer {
+    Report(HomeReport),
+    /// Why there is none.
+    Silence(String),
+    /// Its Job has ended, or its node is lost.
+    NeedsNewJob,
+}
+
+pub(super) async fn ask_agent(context: &Context, admin: &AdminConnector, job: &Job) -> Result<AgentAnswer, Error> {
+    let pods = pods_of(context, job).await?;
+    if end(job).is_some() || pods.iter().any(|pod| lost_node(pod).is_some()) {
+        return Ok(AgentAnswer::NeedsNewJob);
+    }
+    if let Some(report) = progress(admin, &pods).await {
+        return Ok(AgentAnswer::Report(report));
+    }
+    let trouble = last_words(&pods).as_deref().map(last_error);
+    let trouble = trouble
+        .or_else(|| hindrance(&pods))
+        .or_else(|| stalled(&pods, now()))
+        .or_else(|| podless(job, now()).filter(|_| pods.is_empty()));
+    Ok(AgentAnswer::Silence(trouble.unwrap_or_else(|| {
+        format!(
+            "the pod of Job {} does not answer on port {STATUS_PORT} yet",
+            job.name_any()
+        )
+    })))
 }
 
 /// The object's Job, and its report.
@@ -212,25 +265,15 @@ pub(crate) async fn job_state(
     follower: Option<&AdminConnector>,
     last_trouble: Option<String>,
 ) -> Result<(JobSeen, JobOutput), Error> {
-    let (namespace, name) = (&namespace_of(job), job.name_any());
     let is_ready = job.status.as_ref().and_then(|status| status.ready).unwrap_or_default() > 0;
     let end = end(job);
     let works = is_ready && end.is_none();
     if works && follower.is_none() {
         return Ok((JobSeen::Running { trouble: None }, JobOutput::default()));
     }
-    let pods: Api<Pod> = Api::namespaced(context.client.clone(), namespace);
-    let selected = ListParams::default().labels(&format!("batch.kubernetes.io/job-name={name}"));
-    let pods = pods.list(&selected).await;
-    let mut pods = pods.map_err(Error::kube(format!("list the pods of Job {name}")))?.items;
-    // An earlier Job of this name may have left its own.
-    pods.retain(|pod| {
-        pod.owner_references()
-            .iter()
-            .all(|owner| Some(&owner.uid) == job.metadata.uid.as_ref())
-    });
+    let pods = pods_of(context, job).await?;
     if let Some(admin) = follower.filter(|_| works) {
-        let report = progress(admin, &pods).await;
+        let report: Option<TransferReport> = progress(admin, &pods).await;
         let output = JobOutput {
             is_silent: report.is_none(),
             report: report.unwrap_or_default(),

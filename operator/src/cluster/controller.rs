@@ -24,7 +24,7 @@ use self::execution::{execute, tell_refusals};
 use self::planning::PlannedCluster;
 use self::reporting::{export, report, status_report, with_certificates};
 use crate::assigned_ports::PortHistory;
-use crate::backup::initial;
+use crate::backup::{agent, initial};
 use crate::certificates;
 use crate::cluster::apply::namespace_of;
 use crate::cluster::memory::{ClusterInputs, LastLook, Seen};
@@ -163,8 +163,11 @@ async fn reconcile_cluster(guarded: &DeserializeGuard<RaftCluster>, context: &Co
         report(context, &raw, &told).await?;
         return Err(error);
     }
+    // First, so that a keyspace which the agent has loaded is not seen as closed.
+    let location = agent::keep(context, &raw).await;
     let answers = ask(&context.admin(&key), &raw, &objects.pods).await;
-    let mut planned = PlannedCluster::new(context, &raw, &cluster, objects.clone(), held.clone(), answers).await;
+    let observed = (answers, location);
+    let mut planned = PlannedCluster::new(context, &raw, &cluster, objects.clone(), held.clone(), observed).await;
     planned.try_pods(context, &cluster).await;
     planned.await_services(context, &cluster);
     if planned.tenants.is_none() {
@@ -215,12 +218,17 @@ async fn check_cached(context: &Context, key: &str, known: &ClusterInputs) -> Op
     if initial::is_due(raw, answers.loading) || initial::is_due(raw, None) {
         return None;
     }
-    let seen = Seen { answers, certificates };
+    let seen = Seen {
+        answers,
+        certificates,
+        location: agent::keep(context, raw).await,
+    };
     if let Some(next) = known.last_look.next(&seen) {
         return Some(next);
     }
     let (objects, held) = (known.objects.clone(), known.held.clone());
-    let mut planned = PlannedCluster::new(context, raw, cluster, objects, held, seen.answers.clone()).await;
+    let observed = (seen.answers.clone(), seen.location.clone());
+    let mut planned = PlannedCluster::new(context, raw, cluster, objects, held, observed).await;
     planned.await_services(context, cluster);
     // Why a member that ran is silent, only the API server can tell: its pod may be gone, or its node lost. One that does
     // not start may stay so for days, and the watches report when it does.

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use althing_crds::{RaftCluster, ValidatedCluster};
 use althing_plan::ConditionState;
+use althing_plan::backup::homes::LocationPlan;
 use althing_plan::model::Held;
 use parking_lot::Mutex;
 
@@ -41,6 +42,7 @@ pub(crate) struct Seen {
     pub(crate) answers: MemberAnswers,
     /// The condition of its certificates; `None` without TLS.
     pub(crate) certificates: Option<ConditionState>,
+    pub(crate) location: LocationPlan,
 }
 
 /// The last check that found nothing to do, and the time until the next one.
@@ -166,6 +168,7 @@ mod tests {
         let last_look = LastLook::default();
         let seen = |reason| Seen {
             answers: MemberAnswers::default(),
+            location: LocationPlan::default(),
             certificates: Some(ConditionState {
                 kind: ConditionKind::CertificatesValid,
                 status: ConditionStatus::True,

@@ -78,6 +78,8 @@ pub(crate) struct StatusReport {
     pub(crate) undeclared_keyspaces: Vec<KeyspaceSummary>,
     /// `None` keeps the last number, on which the guard against the cluster's deletion rests.
     pub(crate) tenants: Option<i32>,
+    /// Counts only with an assessment.
+    pub(crate) location: Option<althing_crds::LocationStatus>,
     /// Members that the weakest group can lose; `None` if that is not known.
     pub(crate) spare: Option<i64>,
     pub(crate) availability: crate::metrics::KeyspaceAvailability,
@@ -233,6 +235,7 @@ fn new_status(
         || status::unobserved(old),
         |seen| RaftClusterStatus {
             rejected_image: status_report.rejected_image.clone(),
+            location: status_report.location.clone(),
             ..status::cluster(old, seen)
         },
     );

@@ -127,7 +127,7 @@ impl LayoutTurn<'_> {
         let observed = BackupsObserved {
             schedules: &Vec::from_iter(schedules.values()),
             saved: saved.as_ref(),
-            is_stopped: cluster.stopped,
+            is_stopped: cluster.stopped.is_some(),
         };
         tenant::status(&self.raw, told, observed)
     }

@@ -310,6 +310,12 @@ impl<'a> MigrationTurn<'a> {
             (Ok(layout), Some(source)) => source
                 .obstacle()
                 .or_else(|| target.refusal(self.context, layout, &self.tenant_trust, source)),
+            (Ok(layout), None)
+                if let Some(cluster) = target.raw()
+                    && let Some(obstacle) = self.context.agents.order_obstacle(cluster, &layout.spec.keyspace) =>
+            {
+                Some(obstacle)
+            }
             (Ok(_), None) => target
                 .state
                 .as_ref()?

@@ -16,6 +16,7 @@ mod cluster_backups;
 mod complaints;
 mod day_two;
 mod harness;
+mod homes;
 mod identities;
 mod layouts;
 mod members;

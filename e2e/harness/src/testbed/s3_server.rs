@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use super::Testbed;
 use super::control::API_LIMIT;
@@ -35,6 +36,20 @@ impl S3Server {
     /// # Errors
     /// The server refuses it.
     pub fn request(&self, testbed: &Testbed, method: &str, query: &str) -> Result<String> {
+        run(&mut self.curl(testbed, method, query)?)
+    }
+
+    /// Writes a file as the object of this key.
+    ///
+    /// # Errors
+    /// The server refuses it.
+    pub fn upload(&self, testbed: &Testbed, file: &Path, key: &str) -> Result<()> {
+        let mut curl = self.curl(testbed, "PUT", &format!("/{key}"))?;
+        curl.args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "--upload-file"]);
+        run(curl.arg(file)).map(drop)
+    }
+
+    fn curl(&self, testbed: &Testbed, method: &str, query: &str) -> Result<Command> {
         let mut curl = testbed.command("curl")?;
         curl.args([
             "-fsS",
@@ -49,7 +64,8 @@ impl S3Server {
             .arg([Self::KEY; 2].join(":"))
             .arg("--cacert")
             .arg(&self.ca);
-        run(curl.arg(format!("{}/{}{query}", self.endpoint, Self::BUCKET)))
+        curl.arg(format!("{}/{}{query}", self.endpoint, Self::BUCKET));
+        Ok(curl)
     }
 }
 

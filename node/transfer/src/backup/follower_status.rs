@@ -1,17 +1,13 @@
-//! How far a continuous backup is, served over HTTP. The operator writes it into the status: a follower has no last words.
+//! How far a continuous backup is. The operator writes it into the status.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use althing_admin::transfer::{KeyspaceProgress, TransferReport};
 use althing_backup::catalog::MARK_GAP_SECONDS_MAX;
 use althing_backup::heartbeats::SavedKeyspace;
-use axum::routing::get;
-use axum::{Json, Router};
 use parking_lot::{Mutex, MutexGuard};
-use tokio::net::TcpListener;
 
 use crate::error::TransferError;
 
@@ -142,20 +138,8 @@ impl FollowerStatus {
     pub(super) async fn start(port: Option<u16>, all_keyspaces: bool) -> Result<Self, TransferError> {
         let status = Self::default();
         let Some(port) = port else { return Ok(status) };
-        // The first takes both families, unless the kernel has no IPv6.
-        let any: [SocketAddr; 2] = [
-            (Ipv6Addr::UNSPECIFIED, port).into(),
-            (Ipv4Addr::UNSPECIFIED, port).into(),
-        ];
-        let listener = TcpListener::bind(&any[..]).await;
-        let listener =
-            listener.map_err(|error| TransferError::new(format!("cannot serve on --status-port {port}: {error}")))?;
         let served = status.clone();
-        let routes = Router::new().route(
-            "/",
-            get(move || async move { Json(served.report(all_keyspaces).to_json()) }),
-        );
-        tokio::spawn(axum::serve(listener, routes).into_future());
+        crate::status_port::serve(port, move || served.report(all_keyspaces).to_json()).await?;
         Ok(status)
     }
 }

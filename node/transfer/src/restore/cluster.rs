@@ -28,7 +28,7 @@ use crate::error::TransferError;
 use crate::location::some_of;
 
 /// Each load waits some seconds for the scheduler. This is half of the stages that a cluster takes.
-const CONCURRENT_LOADS_MAX: usize = 8;
+pub(crate) const CONCURRENT_LOADS_MAX: usize = 8;
 /// Members report their shards every second; these are for five times as long.
 const REPORT_ROUNDS: u32 = 20;
 const REPORT_PAUSE: Duration = Duration::from_millis(250);

@@ -20,8 +20,14 @@ pub(super) struct LoadTarget<'a> {
     pub(super) recipients: Option<&'a [String]>,
 }
 
-pub(super) fn recipients(keyspace: Option<&KeyspaceStatus>) -> Option<&[String]> {
+pub(crate) fn recipients(keyspace: Option<&KeyspaceStatus>) -> Option<&[String]> {
     keyspace?.access.as_ref()?.recipients.as_deref()
+}
+
+/// Whether a keyspace's credentials go to a Secret that has not had the saved tenant's.
+pub(crate) fn has_other_recipients(saved: &SavedTenant, recipients: Option<&[String]>) -> bool {
+    let both = recipients.zip(saved.recipients.as_ref());
+    both.is_some_and(|(own, saved)| own.iter().any(|recipient| !saved.contains(recipient)))
 }
 
 /// Refuses the backups that `cluster` has written into a folder, if they are not of the tenant that the request means.
@@ -69,12 +75,11 @@ fn objection(saved: &SavedTenant, target: LoadTarget<'_>, replaces: bool) -> Opt
     let name = &saved.name;
     let present = target.list.named(name).map(|tenant| &tenant.uid);
     let is_target = present.is_some() && name == target.keyspace;
-    let mut recipients = target.recipients.zip(saved.recipients.as_ref()).into_iter();
     let why = if saved.successor.is_some() || saved.has_left && present.is_some() {
         "which is purged, is deleted or has moved"
     } else if is_target && replaces {
         "which is not the one to roll back"
-    } else if is_target && recipients.any(|(own, saved)| own.iter().any(|recipient| !saved.contains(recipient))) {
+    } else if is_target && has_other_recipients(saved, target.recipients) {
         "which was given to other Secrets"
     } else {
         return None;

@@ -30,6 +30,8 @@ pub(crate) enum Maintenance {
     SupportBundle(SupportBundle),
     /// Disaster recovery: rebuild a cluster from its survivors after permanent quorum loss; can lose acknowledged writes
     Recover(Recover),
+    /// Disaster recovery: take over the tenants of the lost clusters that have saved to this cluster's backup location
+    Promote(Promote),
 }
 
 impl Maintenance {
@@ -44,6 +46,7 @@ impl Maintenance {
             Maintenance::DrainCheck(_)
             | Maintenance::Split(_)
             | Maintenance::SupportBundle(_)
+            | Maintenance::Promote(_)
             | Maintenance::Recover(_) => None,
         }
     }
@@ -132,6 +135,19 @@ pub(crate) struct Purge {
     /// The UID of the deleted tenant, as `tenants` lists it
     pub(crate) uid: String,
     /// Free the name of a moved tenant although a layout still declares it here, which then gets a new, empty tenant
+    #[arg(long)]
+    pub(crate) force: bool,
+}
+
+/// Flags of `promote`.
+#[derive(Args, Debug)]
+pub(crate) struct Promote {
+    /// The name of a cluster with spec.backup. The others of its namespace load the tenants that are declared in them
+    pub(crate) cluster: String,
+    /// The id of a cluster to replace; repeat it for several [default: all outside of this namespace]
+    #[arg(long, value_name = "ID")]
+    pub(crate) from: Vec<String>,
+    /// Give up the writes that they have not saved, and stop them if they still run. Without it, nothing is changed
     #[arg(long)]
     pub(crate) force: bool,
 }

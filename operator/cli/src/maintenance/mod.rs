@@ -10,6 +10,7 @@ mod drain;
 mod drain_notes;
 mod host_names;
 mod members;
+mod promote;
 mod recover;
 mod retry;
 mod split;
@@ -62,6 +63,7 @@ pub(crate) async fn run(command: Maintenance, kubernetes: &Kubernetes) -> Result
         Maintenance::Split(args) => split::run(&args, kubernetes).await,
         Maintenance::SupportBundle(args) => bundle::run(&args, kubernetes).await,
         Maintenance::Recover(args) => recover::run(&args, kubernetes).await,
+        Maintenance::Promote(args) => promote::run(&args, kubernetes).await,
     }
 }
 
@@ -81,6 +83,7 @@ pub(crate) async fn run_here(
         Maintenance::DrainCheck(_)
         | Maintenance::Split(_)
         | Maintenance::SupportBundle(_)
+        | Maintenance::Promote(_)
         | Maintenance::Recover(_) => Err(only_in_kubernetes()),
     }
 }

@@ -26,6 +26,36 @@ pub(crate) enum Data {
     Migrate(Migrate),
     /// Write a keyspace to a snapshot file for `etcdutl snapshot restore`
     Export(Export),
+    /// What the operator runs for a cluster's spec.backup: record the homes of its tenants, and load those that are promoted to it
+    #[command(hide = true)]
+    Agent(Agent),
+}
+
+/// Flags of `agent`.
+#[derive(Args, Debug)]
+pub(crate) struct Agent {
+    #[command(flatten)]
+    pub(crate) place: BackupPlace,
+    #[command(flatten)]
+    pub(crate) members: Members,
+    /// The cluster's id
+    #[arg(long, value_name = "ID")]
+    pub(crate) cluster_id: String,
+    /// The name of its RaftCluster
+    #[arg(long, value_name = "NAME")]
+    pub(crate) cluster_name: String,
+    /// The UID of its RaftCluster
+    #[arg(long, value_name = "UID")]
+    pub(crate) object: String,
+    /// The UID of another RaftCluster of the namespace
+    #[arg(long, value_name = "UID")]
+    pub(crate) peer: Vec<String>,
+    /// The id of a cluster that this one replaces
+    #[arg(long, value_name = "ID")]
+    pub(crate) promoted_from: Vec<String>,
+    /// Where it serves its report
+    #[arg(long, value_name = "PORT")]
+    pub(crate) status_port: u16,
 }
 
 /// The keyspace that is meant, and how to reach it.

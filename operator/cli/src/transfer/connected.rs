@@ -21,6 +21,7 @@ pub(super) async fn follow(data: &mut Data, finder: ClusterFinder<'_>) -> Result
             return Ok(());
         }
         Data::Backup(args) => (&mut args.members, args.all_keyspaces, false),
+        Data::Agent(_) => return Ok(()),
         Data::Export(args) => (&mut args.members, false, false),
         Data::Restore(args) => (&mut args.members, args.all_keyspaces, true),
         Data::Import(args) => (&mut args.members, false, true),

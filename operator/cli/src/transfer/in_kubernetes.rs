@@ -33,7 +33,7 @@ pub(super) fn may_concern(data: &Data) -> bool {
     match data {
         Data::Backup(args) => !args.list && !args.check && args.delete_history.is_none() && !has_address(&args.members),
         Data::Restore(args) => !has_address(&args.members),
-        Data::Import(_) | Data::Migrate(_) | Data::Export(_) => false,
+        Data::Import(_) | Data::Migrate(_) | Data::Export(_) | Data::Agent(_) => false,
     }
 }
 
@@ -65,7 +65,7 @@ pub(super) async fn run(data: Data, kubernetes: &Kubernetes) -> Result<(), Error
             super::connected::require_keyspace(&args.members, args.all_keyspaces)?;
             restore(&args, kubernetes).await
         }
-        Data::Import(_) | Data::Migrate(_) | Data::Export(_) => Err(Error::DataInKubernetes),
+        Data::Import(_) | Data::Migrate(_) | Data::Export(_) | Data::Agent(_) => Err(Error::DataInKubernetes),
     }
 }
 

@@ -12,7 +12,7 @@ mod terminal;
 
 use althing_admin::transfer::TransferReport;
 use althing_transfer::backup::{self, CheckScope};
-use althing_transfer::{TransferError, import, migration, restore};
+use althing_transfer::{TransferError, agent, import, migration, restore};
 use serde_json::Value;
 
 use self::args::{Backup, Data, Import, Migrate};
@@ -51,6 +51,10 @@ pub(crate) async fn run(mut data: Data, place: &Place, plugin: bool) -> Result<(
         Data::Import(args) => conclude(args.output, import(args, finder, &terminal).await),
         Data::Migrate(args) => conclude(args.output, Box::pin(migrate(args, finder, &terminal)).await),
         Data::Export(args) => export::run(args, finder, &terminal).await,
+        Data::Agent(args) => {
+            let endpoints = finder.endpoints(&args.members).await?;
+            Err(agent::run(&args.request(), &endpoints, &terminal).await.into())
+        }
     }
 }
 

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use althing_backup::Revision;
 use althing_backup::catalog::{Point, Retention};
+use althing_backup::homes::OwnCluster;
 use althing_backup::manifest::Writer;
+use althing_transfer::agent::AgentRequest;
 use althing_transfer::backup::{BackupMode, BackupRequest, BackupSchedule, BackupScope};
 use althing_transfer::import::EtcdOptions;
 use althing_transfer::migration::{ImportRequest, MigrationRequest, MigrationSource, SwitchResolution};
@@ -12,7 +14,7 @@ use althing_transfer::restore::{RestoreRequest, RestoreScope, RollbackOrder};
 use althing_transfer::{BackupLocation, Credentials, Endpoints, TransferError};
 use k8s_openapi::jiff::Timestamp;
 
-use super::args::{Backup, BackupPlace, EtcdFacts, Import, Members, Migrate, Resolution, Restore, SourceLogin};
+use super::args::{Agent, Backup, BackupPlace, EtcdFacts, Import, Members, Migrate, Resolution, Restore, SourceLogin};
 use crate::args::Place;
 use crate::error::Error;
 use crate::kv::Server;
@@ -20,6 +22,8 @@ use crate::local::ports::admin_beside;
 
 const DAY_SECONDS: u64 = 24 * 60 * 60;
 const HOUR_SECONDS: u64 = 60 * 60;
+/// How soon a superseded cluster hears of it. Each round lists the location twice, and requests cost money.
+const AGENT_ROUND: Duration = Duration::from_secs(5);
 
 /// Finds the clusters on this machine.
 #[derive(Clone, Copy)]
@@ -171,6 +175,23 @@ impl Backup {
             mode,
             full_every: Duration::from_secs(self.full_every.saturating_mul(HOUR_SECONDS)),
             writer: Writer::new(self.writer.clone(), retention),
+        }
+    }
+}
+
+impl Agent {
+    pub(super) fn request(&self) -> AgentRequest {
+        AgentRequest {
+            location: self.place.location(),
+            cluster: OwnCluster {
+                id: self.cluster_id.clone(),
+                name: self.cluster_name.clone(),
+                object: self.object.clone(),
+                peers: self.peer.iter().cloned().collect(),
+                promoted_from: self.promoted_from.clone(),
+            },
+            round: AGENT_ROUND,
+            status_port: self.status_port,
         }
     }
 }

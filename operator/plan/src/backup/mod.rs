@@ -3,6 +3,7 @@
 //! Contract: a Job runs the program that reads or loads the keyspace; this module only decides whether to start one, and
 //! what its end means. Times are since 1970, and come from the caller. Every step is safe to repeat.
 
+pub mod homes;
 pub mod rollback;
 pub mod run;
 pub mod schedule;

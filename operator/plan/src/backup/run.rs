@@ -10,7 +10,7 @@ use althing_admin::{KeyspaceRequest, KeyspaceState, KeyspaceStatus, LayoutStatus
 use althing_crds::names::{DEFAULT_KEYSPACE, TEST_KEYSPACE};
 
 use super::conditions;
-use crate::layout::{ClusterSeen, ObservedMap};
+use crate::layout::{ClusterSeen, ObservedMap, Obstacle, StopCause};
 use crate::{ConditionState, ConditionStatus, Reason};
 
 /// How many times the size of the saved keyspace each member must have free for a test. The keys pass through the log
@@ -132,6 +132,8 @@ pub struct RunObserved {
     pub free_bytes: Option<u64>,
     /// Whether the cluster is below the level from which `default` can be loaded.
     pub awaits_upgrade: bool,
+    /// Why the cluster's backup location lets no restore of the keyspace begin.
+    pub location: Option<Obstacle>,
 }
 
 /// A step. Each is safe to repeat.
@@ -456,7 +458,11 @@ fn begin(wanted: &Wanted, observed: &RunObserved) -> RunPlan {
             format!("RaftCluster {name} does not exist yet"),
         );
     }
-    if cluster.stopped {
+    if cluster.stopped == Some(StopCause::Superseded) {
+        let message = format!("RaftCluster {name} has been replaced: no member runs");
+        return RunPlan::wait(Reason::Superseded, message);
+    }
+    if cluster.stopped.is_some() {
         let message = format!("spec.members of RaftCluster {name} is 0: no member runs");
         return RunPlan::wait(Reason::Hibernating, message);
     }
@@ -465,6 +471,9 @@ fn begin(wanted: &Wanted, observed: &RunObserved) -> RunPlan {
     }
     if cluster.paused {
         return paused(wanted);
+    }
+    if let Some(Obstacle { reason, message, stuck }) = observed.location.clone() {
+        return RunPlan::state(RunState::Waiting { reason, message, stuck });
     }
     // A keyspace that is loaded by two has keys of both, and neither notices.
     if let Some(first) = &observed.ahead {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::conditions;
 use super::run::Work;
-use crate::layout::ClusterSeen;
+use crate::layout::{ClusterSeen, StopCause};
 use crate::{ConditionState, ConditionStatus, Reason};
 
 /// How long one run follows the keyspace. The next one has the program of the operator's own release, and goes on where the
@@ -275,7 +275,12 @@ fn hindrance(schedule: &Schedule, cluster: Option<ClusterSeen>) -> Option<Hindra
             "the cluster does not exist yet, or is being restored",
             false,
         ),
-        Some(cluster) if cluster.stopped => is(
+        Some(cluster) if cluster.stopped == Some(StopCause::Superseded) => is(
+            Reason::Superseded,
+            "the cluster has been replaced, and its successor saves the tenants",
+            false,
+        ),
+        Some(cluster) if cluster.stopped.is_some() => is(
             Reason::Hibernating,
             "spec.members of the cluster is 0: nothing changes that could be saved",
             false,

@@ -412,7 +412,7 @@ fn ready(desired: &Desired, observed: &Observed, plan: &Plan, members: &[MemberR
         return state(kind, False, Reason::QuorumLost, lost);
     }
     if desired.members == 0 && members.is_empty() {
-        return hibernating(kind, True);
+        return hibernating(desired, kind, True);
     }
     let declared = usize::try_from(desired.members).expect("invariant: at most 1,000 members");
     let voting = members.iter().filter(|row| row.ready && row.role.is_promoted()).count();
@@ -434,8 +434,11 @@ fn ready(desired: &Desired, observed: &Observed, plan: &Plan, members: &[MemberR
     }
 }
 
-/// The condition of a cluster that is declared with no members, and has none.
-pub(crate) fn hibernating(kind: ConditionKind, status: ConditionStatus) -> ConditionState {
+/// The condition of a cluster that is to have no members, and has none.
+pub(crate) fn hibernating(desired: &Desired, kind: ConditionKind, status: ConditionStatus) -> ConditionState {
+    if let Some(held) = desired.held.iter().find(|held| held.reason == Reason::Superseded) {
+        return state(kind, status, held.reason, held.message.clone());
+    }
     let message = "spec.members is 0: no member runs, and their volumes are kept".to_owned();
     state(kind, status, Reason::Hibernating, message)
 }
@@ -474,7 +477,7 @@ fn available(desired: &Desired, observed: &Observed, ready_members: u32) -> Cond
             "there is a leader, and no member is ready on the Service".to_owned(),
         )
     } else if desired.members == 0 {
-        hibernating(kind, False)
+        hibernating(desired, kind, False)
     } else if observed.bootstrapped {
         state(
             kind,
@@ -604,7 +607,7 @@ fn quorum_healthy(desired: &Desired, observed: &Observed, plan: &Plan) -> Condit
     use ConditionStatus::{False, True, Unknown};
     let kind = ConditionKind::QuorumHealthy;
     if desired.members == 0 && observed.consensus.is_none() {
-        return hibernating(kind, Unknown);
+        return hibernating(desired, kind, Unknown);
     }
     match &observed.consensus {
         Some(consensus) => {

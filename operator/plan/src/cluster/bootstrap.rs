@@ -118,6 +118,10 @@ fn found_nothing(draft: &mut Draft<'_>, recorded: Option<&String>) {
         );
         return;
     };
+    // Its `default` may have keys elsewhere.
+    if draft.is_held(Reason::LocationPending) || draft.is_held(Reason::HomeElsewhere) {
+        return;
+    }
     let first = draft.name(FIRST);
     match observed.slots.get(&FIRST).and_then(|slot| slot.report.as_ref()) {
         Some(_) => draft.step(

@@ -67,6 +67,10 @@ fn tell_held(draft: &mut Draft<'_>) {
     let desired = draft.desired;
     for held in &desired.held {
         let plan = &mut draft.plan;
+        if held.reason == Reason::LocationPending {
+            // No member is ready before the bootstrap, and that would hide the cause.
+            plan.waits.retain(|wait| wait.reason != Reason::MemberNotReady);
+        }
         let wait = Wait {
             subject: desired.name.clone(),
             reason: held.reason,
@@ -147,6 +151,11 @@ fn start_lost_pods(draft: &mut Draft<'_>) {
 fn hibernate(draft: &mut Draft<'_>) {
     let observed = draft.observed;
     // The cluster does not need the data of a member that has left it.
+    let cause = if draft.is_held(Reason::Superseded) {
+        "the cluster has been replaced"
+    } else {
+        "spec.members is 0"
+    };
     let has_left = |slot: &Slot| {
         let report = slot.report.as_ref();
         report.is_some_and(|Report { member_id, .. }| {
@@ -166,7 +175,7 @@ fn hibernate(draft: &mut Draft<'_>) {
         let cluster = draft.desired.name.clone();
         let names: Vec<String> = doomed.iter().map(|ordinal| draft.name(*ordinal)).collect();
         let finding = format!(
-            "spec.members is 0, but volumes are being deleted, and their data would go with the pods of {}",
+            "{cause}, but volumes are being deleted, and their data would go with the pods of {}",
             names.join(" and ")
         );
         let give_up = draft.command(Action::DeletePod, *first, Precondition::DataUnwanted);
@@ -187,7 +196,7 @@ fn hibernate(draft: &mut Draft<'_>) {
             Workload::Pending { .. } | Workload::Running | Workload::Failed { .. } | Workload::Ended { .. } => draft
                 .step(
                     Step::StopMember(*ordinal),
-                    format!("spec.members is 0; {name} keeps its volume and comes back with it"),
+                    format!("{cause}; {name} keeps its volume and comes back with it"),
                 ),
         }
     }

@@ -3,12 +3,14 @@
 //! A layout that was declared before its cluster's restore ended never gets an empty keyspace. If that restore has not filled it, it has
 //! a restore of its own from the same backups, which succeeds or says why not.
 
+use althing_admin::homes::NameStanding;
 use althing_admin::transfer::is_loading;
 use althing_crds::names::DEFAULT_KEYSPACE;
 use althing_crds::{RestoreSource, ShardLayout};
 
 use super::{LayoutObserved, LayoutPlan, LayoutStep, ObservedMap, Obstacle};
 use crate::Reason;
+use crate::backup::homes::{self, KeyspaceStart};
 
 /// The orders that bring keys to a layout's keyspace, beside its own `spec.restoreFrom`.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -19,6 +21,8 @@ pub struct PendingLoads {
     pub cluster_restore: Option<RestoreSource>,
     /// Whether a `RaftRestore`, or a migration from an etcd, is to fill it.
     pub awaits_order: bool,
+    /// What the cluster's backup location says of its name; `None` without one.
+    pub standing: Option<NameStanding>,
 }
 
 /// The restore that a closed keyspace is to have.
@@ -62,9 +66,27 @@ pub(super) fn await_keys(
         return None;
     }
     let source = layout.spec.restore_from.as_ref().or(loads.cluster_restore.as_ref());
+    let is_ordered = source.is_some() || loads.awaits_order;
+    // The name of a deleted or moved tenant has rules of its own.
+    let is_named = present.is_none() && (observed.tenant.named.is_some() || observed.tenant.departure.is_some());
+    let start = match loads.standing.as_ref().filter(|_| !is_named) {
+        Some(standing) => homes::keyspace_start(layout, standing, is_ordered, present.is_some()),
+        None => KeyspaceStart::AsDeclared,
+    };
     for (step, _) in &mut plan.steps {
         if let LayoutStep::Put(request) = step {
-            request.loading = present.is_none() && (source.is_some() || loads.awaits_order);
+            request.loading = present.is_none() && (is_ordered || start != KeyspaceStart::AsDeclared);
+        }
+    }
+    match start {
+        KeyspaceStart::AsDeclared => {}
+        KeyspaceStart::Closed(obstacle) => {
+            plan.obstacle = present.and(Some(obstacle));
+            return None;
+        }
+        KeyspaceStart::Refused(obstacle) => {
+            *plan = LayoutPlan::obstacle(obstacle.reason, obstacle.message, obstacle.stuck);
+            return None;
         }
     }
     let (source, is_inherited) = (present.and(source)?.clone(), layout.spec.restore_from.is_none());

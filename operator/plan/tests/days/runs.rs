@@ -66,6 +66,7 @@ impl Runs {
                 finalizer: Finalizer::Absent,
                 free_bytes: None,
                 awaits_upgrade: false,
+                location: None,
             };
             let plan = planned(work, KEYSPACE, &observed);
             match plan.step {

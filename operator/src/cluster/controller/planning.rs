@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use althing_crds::{ClusterBackup, RaftCluster, RejectedImage, ValidatedCluster};
+use althing_plan::backup::homes::LocationPlan;
 use althing_plan::cluster::release;
 use althing_plan::cluster::release::Program;
 use althing_plan::model::{Desired, Held, Observed, Plan};
@@ -32,6 +33,7 @@ pub(super) struct PlannedCluster {
     pub(super) rejected_image: Option<RejectedImage>,
     /// `spec.backup`.
     backup: Option<ClusterBackup>,
+    pub(super) location: Option<althing_crds::LocationStatus>,
     pub(super) desired: Desired,
     pub(super) plan: Plan,
     /// `None` before their watches have reported.
@@ -48,11 +50,12 @@ impl PlannedCluster {
         cluster: &ValidatedCluster,
         objects: Objects,
         held_spec: Vec<Held>,
-        answers: MemberAnswers,
+        (answers, location): (MemberAnswers, LocationPlan),
     ) -> Self {
         let key = format!("{}/{}", apply::namespace(cluster), cluster.name);
         let standing = context.standings().get(&key).cloned();
         let restoring = initial::restore_cluster(context, raw, answers.loading).await;
+        let restoring = location.loading.filter(|_| answers.loading == Some(true)).or(restoring);
         let mut world = observe(context.admin(&key), raw, cluster, objects, answers);
         let mut notes = context.notes().get(&key).cloned().unwrap_or_default();
         world.observed.told_hours = notes.told_hours;
@@ -104,7 +107,11 @@ impl PlannedCluster {
                 passes: false,
             });
         }
-        desired.held.extend(restoring);
+        desired.held.extend(restoring.into_iter().chain(location.held));
+        // Its clients would write to keys that another cluster serves.
+        if desired.held.iter().any(|held| held.reason == Reason::Superseded) {
+            desired.members = 0;
+        }
         let plan = plan(&desired, &world.observed);
         Self {
             withdrawal: Withdrawal::default(),
@@ -116,6 +123,7 @@ impl PlannedCluster {
             standing,
             rejected_image,
             backup: raw.spec.backup.clone(),
+            location: location.status,
             desired,
             plan,
         }

@@ -134,6 +134,7 @@ pub(super) fn status_report(
                 .collect(),
         },
         tenants: tenant_count(raw, planned),
+        location: planned.location.clone(),
         availability: match &world.available {
             Some(each) => KeyspaceAvailability::Each(for_clients(each, &cluster.name, planned)),
             None if desired.deleting => {

@@ -1,0 +1,221 @@
+//! What the records of a cluster's backup location mean for it and its layouts: nothing begins empty while its keys may be elsewhere.
+
+use althing_admin::homes::{HomeReport, NameStanding, OtherHome};
+use althing_crds::names::DEFAULT_KEYSPACE;
+use althing_crds::{LocationStatus, OtherHomeStatus, RaftCluster, ShardLayout};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
+
+use crate::Reason;
+use crate::layout::Obstacle;
+use crate::model::Held;
+
+/// Names of keyspaces in one message.
+const NAMES_MAX: usize = 5;
+
+/// How a keyspace that does not serve goes on.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum KeyspaceStart {
+    /// Empty, or by the restore or import that is ordered for it.
+    AsDeclared,
+    /// It is created closed, and no order of a restore counts.
+    Closed(Obstacle),
+    /// Nothing is done for it.
+    Refused(Obstacle),
+}
+
+fn obstacle(reason: Reason, message: String) -> Obstacle {
+    let stuck = ![Reason::LocationPending, Reason::Restoring].contains(&reason);
+    Obstacle { reason, message, stuck }
+}
+
+/// Why a keyspace cannot begin; `None` if its name is free.
+fn hindrance(cluster: &str, keyspace: &str, standing: &NameStanding) -> Option<Obstacle> {
+    let promote = format!("`kubectl althing promote {cluster}`");
+    let (reason, message) = match standing {
+        NameStanding::Free => return None,
+        NameStanding::Unknown(why) => (
+            Reason::LocationPending,
+            format!("keyspace {keyspace} may have backups, and the location of spec.backup has not answered: {why}"),
+        ),
+        NameStanding::Here => (
+            Reason::LocationPending,
+            format!("the location of spec.backup still has the last tenant named {keyspace}"),
+        ),
+        NameStanding::Reserved => (
+            Reason::HomeElsewhere,
+            format!(
+                "other clusters own the location of spec.backup; if they are lost, run {promote}; otherwise name another folder"
+            ),
+        ),
+        NameStanding::Elsewhere(home) | NameStanding::Conflict(home) => (
+            Reason::HomeElsewhere,
+            format!(
+                "the home of keyspace {keyspace} is cluster {home}; if that is lost, {promote} loads it from its backups"
+            ),
+        ),
+        NameStanding::Peer(home) => (
+            Reason::HomeElsewhere,
+            format!(
+                "the home of keyspace {keyspace} is RaftCluster {home}; declare it there, or choose another spec.keyspace"
+            ),
+        ),
+        NameStanding::Unrecorded => (
+            Reason::HomeElsewhere,
+            format!(
+                "the location of spec.backup has backups named {keyspace}, and no record of their home; load them by spec.restoreFrom, \
+                 or delete them by `althing backup --delete-tenant`"
+            ),
+        ),
+        NameStanding::Due(None) => (
+            Reason::Restoring,
+            format!("clients are refused until keyspace {keyspace} is loaded from its backups"),
+        ),
+        NameStanding::Due(Some(failure)) => (
+            Reason::RestoreFailed,
+            format!("keyspace {keyspace} is not loaded yet, and that is tried again: {failure}"),
+        ),
+        NameStanding::Unloadable(why) if keyspace == DEFAULT_KEYSPACE => (
+            Reason::RestoreFailed,
+            format!("keyspace {keyspace} is not loaded: {why}. Name a backup in spec.restoreFrom"),
+        ),
+        NameStanding::Unloadable(why) => (
+            Reason::RestoreFailed,
+            format!(
+                "keyspace {keyspace} is not loaded: {why}. Name a backup in spec.restoreFrom; for an empty keyspace, delete this layout \
+                 with deletionPolicy Delete and deletionGraceSeconds 0, and apply it again"
+            ),
+        ),
+    };
+    Some(obstacle(reason, message))
+}
+
+/// Why no restore or import may begin to fill a keyspace. Its order may have stayed in Git, so it counts only where the location has nothing
+/// newer to give.
+#[must_use]
+pub fn order_obstacle(cluster: &str, keyspace: &str, standing: &NameStanding) -> Option<Obstacle> {
+    match standing {
+        NameStanding::Unknown(_) | NameStanding::Reserved | NameStanding::Elsewhere(_) | NameStanding::Due(_) => {
+            hindrance(cluster, keyspace, standing)
+        }
+        NameStanding::Free
+        | NameStanding::Here
+        | NameStanding::Peer(_)
+        | NameStanding::Conflict(_)
+        | NameStanding::Unloadable(_)
+        | NameStanding::Unrecorded => None,
+    }
+}
+
+/// `is_ordered`: a restore or an import is declared for it. `exists`: the keyspace is there, and closed.
+pub(crate) fn keyspace_start(
+    layout: &ShardLayout,
+    standing: &NameStanding,
+    is_ordered: bool,
+    exists: bool,
+) -> KeyspaceStart {
+    let Some(obstacle) = hindrance(layout.cluster_name(), &layout.spec.keyspace, standing) else {
+        return KeyspaceStart::AsDeclared;
+    };
+    match standing {
+        NameStanding::Unloadable(_) if layout.spec.restore_from.is_some() => KeyspaceStart::AsDeclared,
+        NameStanding::Unrecorded if is_ordered => KeyspaceStart::AsDeclared,
+        NameStanding::Due(_) | NameStanding::Unloadable(_) => KeyspaceStart::Closed(obstacle),
+        // A restore that a person has begun has closed it.
+        NameStanding::Here | NameStanding::Peer(_) | NameStanding::Unrecorded if exists => KeyspaceStart::AsDeclared,
+        NameStanding::Free
+        | NameStanding::Here
+        | NameStanding::Reserved
+        | NameStanding::Peer(_)
+        | NameStanding::Elsewhere(_)
+        | NameStanding::Conflict(_)
+        | NameStanding::Unknown(_)
+        | NameStanding::Unrecorded => KeyspaceStart::Refused(obstacle),
+    }
+}
+
+/// What a cluster's location means for it.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct LocationPlan {
+    /// `None` if it has no location.
+    pub status: Option<LocationStatus>,
+    /// Why it is not bootstrapped, is stopped, or needs a person.
+    pub held: Option<Held>,
+    /// Why `default` is closed, if it is.
+    pub loading: Option<Held>,
+}
+
+fn held(Obstacle { reason, message, stuck }: Obstacle) -> Held {
+    Held {
+        reason,
+        message,
+        passes: !stuck,
+    }
+}
+
+fn time(seconds: Option<u64>) -> Option<Time> {
+    Timestamp::from_second(i64::try_from(seconds?).ok()?).ok().map(Time)
+}
+
+fn other_home(home: &OtherHome) -> OtherHomeStatus {
+    OtherHomeStatus {
+        cluster_id: home.cluster.clone(),
+        name: home.name.clone(),
+        keyspaces: i32::try_from(home.keyspaces).unwrap_or(i32::MAX),
+        saved_until: time(home.saved_until),
+    }
+}
+
+fn conflict(cluster: &str, report: &HomeReport) -> Option<Obstacle> {
+    let twins = report.names.iter();
+    let twins = twins.filter(|(_, standing)| matches!(standing, NameStanding::Conflict(_)));
+    let names = Vec::from_iter(twins.map(|(name, _)| name.as_str()).take(NAMES_MAX));
+    let message = format!(
+        "the location of spec.backup has another home for keyspaces that this cluster serves, such as {}. If this is a copy, name \
+         another folder. If the other cluster is lost and these keys are the right ones, run `kubectl althing promote {cluster}`",
+        names.join(", ")
+    );
+    (!names.is_empty()).then(|| obstacle(Reason::SharedLocation, message))
+}
+
+/// For a cluster that has a location. `report` is its agent's last one, and `default` what is known of that keyspace now.
+/// `is_ordered`: a person has ordered a restore of it.
+#[must_use]
+pub fn plan(
+    cluster: &RaftCluster,
+    report: Option<&HomeReport>,
+    default: &NameStanding,
+    is_ordered: bool,
+) -> LocationPlan {
+    let name = cluster.metadata.name.as_deref().unwrap_or_default();
+    let told = cluster.status.as_ref().and_then(|status| status.location.clone());
+    let mut status = told.unwrap_or_default();
+    if let Some(report) = report {
+        status = LocationStatus {
+            created_at: time(report.created_at),
+            // A record that has gone opens nothing.
+            superseded_by: status.superseded_by.or_else(|| report.superseded_by.clone()),
+            other_homes: report.other_homes.iter().map(other_home).collect(),
+        };
+    }
+    let superseded = status.superseded_by.as_ref().map(|successor| {
+        let message = format!(
+            "cluster {successor} was promoted in place of this one, so its members are stopped. Their volumes have the writes that \
+             were not saved: to read those, keep all clients away, and remove spec.backup. Otherwise delete this cluster"
+        );
+        obstacle(Reason::Superseded, message)
+    });
+    let is_loaded = matches!(default, NameStanding::Due(_) | NameStanding::Unloadable(_));
+    let hindrance = if is_ordered { order_obstacle } else { hindrance };
+    let hindrance = hindrance(name, DEFAULT_KEYSPACE, default);
+    let exists = cluster.status.as_ref().is_some_and(|status| status.bootstrapped);
+    let (loading, unborn) = match hindrance {
+        Some(_) if is_loaded => (hindrance, None),
+        Some(_) | None => (None, hindrance.filter(|_| !exists)),
+    };
+    LocationPlan {
+        status: Some(status),
+        held: superseded.or(unborn).or_else(|| conflict(name, report?)).map(held),
+        loading: loading.map(held),
+    }
+}

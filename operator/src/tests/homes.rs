@@ -1,0 +1,198 @@
+//! What the operator does by its agent's reports.
+
+use std::sync::Arc;
+
+use axum::routing::get;
+use axum::{Json, Router};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+use super::backups::{declare, degraded, keyspaces, reconcile_restore, settled};
+use super::harness::{Harness, spec};
+use super::members::Members;
+
+const JOB: &str = "orders-agent";
+
+/// The pod of the agent's Job.
+struct AgentPod(Arc<Mutex<Value>>);
+
+impl AgentPod {
+    async fn start(harness: &Harness, net: u8) -> Self {
+        let (address, report) = (Members::address(net, 9), Arc::new(Mutex::new(json!({}))));
+        let listener = tokio::net::TcpListener::bind((address.as_str(), 2382)).await.unwrap();
+        let served = Arc::clone(&report);
+        let routes = Router::new().route("/", get(move || std::future::ready(Json(served.lock().clone()))));
+        tokio::spawn(axum::serve(listener, routes).into_future());
+        let metadata = json!({"name": "agent", "labels": {"batch.kubernetes.io/job-name": JOB}});
+        let status = json!({"phase": "Running", "podIP": address});
+        harness.foreign(
+            "pods",
+            json!({"metadata": metadata, "spec": {"containers": []}, "status": status}),
+        );
+        Self(report)
+    }
+
+    async fn tell(&self, harness: &mut Harness, report: Value) {
+        *self.0.lock() = report;
+        harness.reconcile_times(8).await;
+    }
+}
+
+fn backup() -> Value {
+    json!({"storage": {"s3": {"bucket": "backups", "folder": "fleet"}}})
+}
+
+fn names(names: &Value) -> Value {
+    json!({"ageSeconds": 0, "createsNames": true, "names": names})
+}
+
+fn is_closed(harness: &Harness, keyspace: &str) -> bool {
+    harness.group().layout.keyspaces[keyspace].request.loading
+}
+
+async fn with_location(net: u8) -> (Harness, AgentPod) {
+    let mut harness = settled(net).await;
+    harness.edit("raftclusters", "orders", |cluster| cluster["spec"]["backup"] = backup());
+    let agent = AgentPod::start(&harness, net).await;
+    harness.settle().await;
+    (harness, agent)
+}
+
+async fn layout_reason(harness: &mut Harness, name: &str) -> String {
+    for _ in 0..2 {
+        harness.reconcile_layout(name).await.unwrap();
+    }
+    harness.layout_condition(name, "Ready").1
+}
+
+#[tokio::test]
+async fn a_new_cluster_waits_for_its_location_and_for_a_promotion_that_names_it() {
+    let mut declared = spec(3);
+    declared["backup"] = backup();
+    declared["restoreFrom"] = json!({"storage": {"s3": {"bucket": "old"}}});
+    let mut harness = Harness::new(171, declared).await;
+    let agent = AgentPod::start(&harness, 171).await;
+    agent.tell(&mut harness, json!({"failure": "no such bucket"})).await;
+    assert_eq!(harness.condition("Ready").1, "LocationPending");
+    assert!(harness.status().to_string().contains("no such bucket"));
+
+    let lost = "00000000000000a1";
+    let elsewhere = json!({"ageSeconds": 0, "otherHomes": [{"cluster": lost, "keyspaces": 2}]});
+    agent.tell(&mut harness, elsewhere.clone()).await;
+    assert_eq!(harness.condition("Degraded"), ("True".into(), "HomeElsewhere".into()));
+    assert_eq!(harness.status()["location"]["otherHomes"][0]["clusterId"], lost);
+    assert_ne!(harness.status()["bootstrapped"], true);
+
+    for (to, is_meant) in [
+        (json!("00000000000000b2"), false),
+        (harness.status()["clusterId"].clone(), true),
+    ] {
+        harness.edit("raftclusters", "orders", |cluster| {
+            cluster["spec"]["backup"]["promotion"] = json!({"from": [lost], "to": to, "force": true});
+        });
+        agent.tell(&mut harness, elsewhere.clone()).await;
+        let job = harness.object("jobs", JOB).to_string();
+        assert_eq!(job.contains(&format!("--promoted-from={lost}")), is_meant, "{job}");
+    }
+    for _ in 0..4 {
+        agent
+            .tell(&mut harness, names(&json!({"default": {"due": null}})))
+            .await;
+    }
+    assert!(is_closed(&harness, "default"));
+    assert_eq!(harness.condition("Available"), ("False".into(), "Restoring".into()));
+    assert_eq!(harness.names("raftrestores"), Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn a_tenant_begins_open_only_if_a_recent_report_says_that_its_name_is_free() {
+    let (mut harness, agent) = with_location(172).await;
+    harness.declare("blue", 0, json!({"keyspace": "blue"}));
+    for (report, reason) in [
+        (json!({}), "LocationPending"),
+        (json!({"ageSeconds": 31, "createsNames": true}), "LocationPending"),
+        (json!({"ageSeconds": 0}), "HomeElsewhere"),
+        (names(&json!({"blue": {"elsewhere": "a1"}})), "HomeElsewhere"),
+        (names(&json!({"blue": {"peer": "next"}})), "HomeElsewhere"),
+        (names(&json!({"blue": "unrecorded"})), "HomeElsewhere"),
+    ] {
+        agent.tell(&mut harness, report.clone()).await;
+        assert_eq!(layout_reason(&mut harness, "blue").await, reason, "{report}");
+        assert_eq!(keyspaces(&harness), ["default"]);
+    }
+    agent.tell(&mut harness, names(&json!({}))).await;
+    harness.settle_layout("blue").await;
+    assert!(!is_closed(&harness, "blue"));
+
+    // One that serves needs no location.
+    harness.restart();
+    agent.tell(&mut harness, json!({"failure": "the bucket is away"})).await;
+    harness.edit("shardlayouts", "blue", |blue| blue["spec"]["quota"] = json!("64Mi"));
+    harness.settle_layout("blue").await;
+    assert_eq!(harness.condition("Ready").0, "True");
+}
+
+#[tokio::test]
+async fn an_order_that_has_stayed_in_git_counts_only_where_the_location_has_nothing_to_give() {
+    let (mut harness, agent) = with_location(173).await;
+    let old = json!({"storage": {"s3": {"bucket": "old"}}});
+    harness.declare("blue", 0, json!({"keyspace": "blue", "restoreFrom": old}));
+    harness.declare("green", 0, json!({"keyspace": "green"}));
+    agent
+        .tell(
+            &mut harness,
+            names(&json!({"blue": {"due": null}, "green": {"due": null}})),
+        )
+        .await;
+    for name in ["blue", "green"] {
+        assert_eq!(layout_reason(&mut harness, name).await, "Restoring");
+        assert!(is_closed(&harness, name));
+    }
+    assert_eq!(harness.names("raftrestores"), Vec::<String>::new());
+    declare(
+        &harness,
+        "raftrestores",
+        "RaftRestore",
+        "old",
+        json!({"keyspace": "green"}),
+    );
+    reconcile_restore(&mut harness, "old", 2).await;
+    assert_eq!(harness.names("jobs"), [JOB]);
+    harness.remove("raftrestores", "old");
+
+    let damaged = json!({"unloadable": "its backup is damaged"});
+    agent
+        .tell(&mut harness, names(&json!({"blue": damaged, "green": damaged})))
+        .await;
+    assert_eq!(layout_reason(&mut harness, "green").await, "RestoreFailed");
+    assert!(degraded(&harness, "shardlayouts", "green").contains("its backup is damaged"));
+    layout_reason(&mut harness, "blue").await;
+    assert_eq!(harness.names("raftrestores"), ["blue-keyspace"]);
+    assert!(is_closed(&harness, "green"));
+}
+
+#[tokio::test]
+async fn a_superseded_cluster_stops_and_stays_stopped_until_it_has_no_location() {
+    let (mut harness, agent) = with_location(174).await;
+    agent.tell(&mut harness, names(&json!({}))).await;
+    harness.declare("blue", 0, json!({"keyspace": "blue"}));
+    harness.settle_layout("blue").await;
+    let claims = harness.names("persistentvolumeclaims");
+    for report in [json!({"ageSeconds": 0, "supersededBy": "b2"}), names(&json!({}))] {
+        harness.restart();
+        agent.tell(&mut harness, report).await;
+        assert_eq!(harness.names("pods"), ["agent"]);
+        for kind in ["Ready", "Available"] {
+            assert_eq!(harness.condition(kind), ("False".into(), "Superseded".into()));
+        }
+        assert_eq!(layout_reason(&mut harness, "blue").await, "Superseded");
+    }
+    assert_eq!(harness.names("persistentvolumeclaims"), claims);
+
+    harness.edit("raftclusters", "orders", |cluster| {
+        cluster["spec"]["backup"] = Value::Null
+    });
+    harness.settle().await;
+    assert_eq!(harness.names("jobs"), Vec::<String>::new());
+    assert_eq!(harness.status()["location"], Value::Null);
+}
