@@ -29,6 +29,14 @@ fn path(version: u64) -> String {
     format!("{DIRECTORY}/{version:020}.json")
 }
 
+/// Oldest first.
+async fn versions(storage: &Storage) -> Result<Vec<u64>, BackupError> {
+    let names = storage.names(DIRECTORY).await?;
+    let mut versions = Vec::from_iter(names.iter().filter_map(|name| name.strip_suffix(".json")?.parse().ok()));
+    versions.sort_unstable();
+    Ok(versions)
+}
+
 /// The backups from which a tenant is loaded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NewestBackups {
@@ -66,13 +74,7 @@ impl<'a> HomeRecords<'a> {
     }
 
     async fn read(&mut self) -> Result<(), BackupError> {
-        let names = self.storage.names(DIRECTORY).await?;
-        let mut versions = Vec::from_iter(
-            names
-                .iter()
-                .filter_map(|name| name.strip_suffix(".json")?.parse::<u64>().ok()),
-        );
-        versions.sort_unstable();
+        let versions = versions(self.storage).await?;
         match versions.last() {
             None => self.table = HomeTable::default(),
             Some(newest) if Some(newest) == self.versions.last() => {}
@@ -142,6 +144,7 @@ impl<'a> HomeRecords<'a> {
                 return Ok(contents);
             }
             (next.written_at, next.created_at) = (now, next.created_at.or(Some(now)));
+            next.founder.get_or_insert_with(|| own.id.clone());
             let json = serde_json::to_vec(&next).expect("invariant: a table has text keys");
             let version = self.versions.last().map_or(1, |newest| newest + 1);
             if self.storage.create(&path(version), json.into()).await?
@@ -156,6 +159,15 @@ impl<'a> HomeRecords<'a> {
             why: format!("it has changed {WRITES_MAX} times in a row; two clusters may have the same id"),
         })
     }
+}
+
+/// The cluster that has begun the records of a location, if it has any.
+pub(crate) async fn founder(storage: &Storage) -> Result<Option<String>, BackupError> {
+    let Some(newest) = versions(storage).await?.pop() else {
+        return Ok(None);
+    };
+    let table = storage.find_record::<HomeTable>(&path(newest), FORMAT).await?;
+    Ok(table.and_then(|table| table.founder))
 }
 
 /// Finds the newest saved state of a keyspace that is due in a cluster.

@@ -9,7 +9,7 @@ use crate::manifest::Manifest;
 use crate::source::Head;
 use crate::storage::Storage;
 use crate::work::backup::is_successor;
-use crate::{BackupError, Revision};
+use crate::{BackupError, Revision, homes};
 use althing_admin::tenants::{parse_state_id, state_id};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -107,6 +107,10 @@ pub async fn claim(storage: &Storage, name: &str, uid: &str, head: &Head, joins:
         false
     } else {
         match storage.list_readable(name).await?.0.manifests.pop() {
+            // Each cluster has one, and several may begin at once.
+            None if name == DEFAULT_KEYSPACE => {
+                homes::founder(storage).await?.is_some_and(|founder| founder != cluster)
+            }
             None => false,
             Some(newest) if is_successor(head, &newest) => !may_be_same_tenant(storage, name, &newest).await?,
             Some(_) => joins || writes_here(storage, name, cluster).await?,

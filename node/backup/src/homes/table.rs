@@ -113,6 +113,8 @@ impl Home {
 #[serde(rename_all = "camelCase")]
 pub struct HomeTable {
     format: u32,
+    /// The id of the cluster that has written the first version.
+    pub(super) founder: Option<String>,
     pub(super) created_at: Option<u64>,
     pub(super) written_at: u64,
     /// By their ids.
@@ -125,6 +127,7 @@ impl Default for HomeTable {
     fn default() -> Self {
         Self {
             format: FORMAT,
+            founder: None,
             created_at: None,
             written_at: 0,
             clusters: BTreeMap::new(),

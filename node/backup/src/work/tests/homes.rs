@@ -141,6 +141,16 @@ async fn of_two_sites_that_begin_or_are_promoted_at_once_one_gets_the_names() {
 }
 
 #[tokio::test]
+async fn two_clusters_that_begin_at_once_save_their_default_into_different_folders() {
+    let storage = in_memory("");
+    Cluster::declared(2, "next", &[1]).round(&storage).await;
+    Cluster::declared(1, "cp", &[2]).round(&storage).await;
+    let [of_cp, of_next] = [1, 2].map(|cluster| tenant("default", cluster, 1));
+    assert_eq!(save(&storage, &of_cp).await, format!("default@{}", of_cp.0.uid));
+    assert_eq!(save(&storage, &of_next).await, "default");
+}
+
+#[tokio::test]
 async fn each_promotion_loads_the_newest_saved_state_and_an_old_order_takes_nothing_back() {
     let (storage, mut first, blue) = first_day().await;
     let mut second = Cluster::declared(5, "cp", &[]).promoted(&[1]);
@@ -264,7 +274,7 @@ async fn old_versions_go_and_an_idle_table_is_written_again_each_day() {
     assert!(storage.names("_homes").await.unwrap().iter().max() > before.iter().max());
 }
 
-const FORMAT_1: &str = r#"{"format":1,"createdAt":900,"writtenAt":1000,"clusters":{
+const FORMAT_1: &str = r#"{"format":1,"founder":"0000000000000001","createdAt":900,"writtenAt":1000,"clusters":{
 "0000000000000001":{"name":"cp","object":"object-1","createsNames":false,"successor":"0000000000000005"},
 "0000000000000005":{"name":"cp","object":"object-5","createsNames":true}},"tenants":{
 "blue":{"holders":[{"cluster":"0000000000000001","uid":"0000000000000001-2"},{"cluster":"0000000000000005","uid":"0000000000000001-2"}],"state":"loading"},
