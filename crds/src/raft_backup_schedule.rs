@@ -140,7 +140,7 @@ pub struct RaftBackupScheduleStatus {
     /// The generation of the spec that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// Ready, Progressing, Degraded, KeyspacesCovered.
+    /// Ready, Progressing, Degraded, KeyspacesCovered, HomesRecorded.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
     /// Start time of the newest complete full backup.

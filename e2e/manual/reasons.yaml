@@ -12,6 +12,7 @@ sections:
       CertificatesValid: No certificate is near expiry. Only with TLS.
       AttemptFailed: A try of a backup or restore has failed. The message keeps its cause, also when its pod is gone.
       KeyspacesCovered: Every keyspace of the schedule's cluster has a backup.
+      HomesRecorded: The schedule's cluster has a bucket in `spec.backup`, so its files find its tenants after a loss.
   - title: Reasons of several kinds
     names:
       AsDeclared NoDamage: Healthy.
@@ -114,6 +115,7 @@ sections:
       Idle: The schedule has no run in progress.
       Restoring RestoreFailed: A restore is under way, or fails; for a layout also that of its cluster. Clients are refused.
       SharedLocation: Another cluster saves the same tenants to this storage, or is their home. Give the copy another folder.
+      NoLocation: The cluster has no bucket in `spec.backup`. Move the schedule's storage there.
       LocationPending: A new cluster or tenant waits until the backup location has said that its name is free.
       HomeElsewhere: The backup location has a tenant of this name, or belongs to another site. The message says how to get it.
       Superseded: Another cluster was promoted in place of this one, so its members are stopped. Their volumes are kept.

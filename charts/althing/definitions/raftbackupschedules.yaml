@@ -602,7 +602,7 @@ spec:
             properties:
               conditions:
                 default: []
-                description: Ready, Progressing, Degraded, KeyspacesCovered.
+                description: Ready, Progressing, Degraded, KeyspacesCovered, HomesRecorded.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API

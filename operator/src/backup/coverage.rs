@@ -1,14 +1,39 @@
 //! What the backups of a cluster cover: which keyspaces, and which times. Pure.
 
 use althing_admin::{KeyspaceState, KeyspaceStatus};
-use althing_crds::{BackupRunStatus, RaftBackup, RestorableWindow};
+use althing_crds::{BackupRunStatus, RaftBackup, RaftCluster, RestorableWindow};
 use althing_plan::backup::run::{COMPLETE, FAILED};
 use althing_plan::layout::ObservedMap;
 use althing_plan::{ConditionStatus, Reason};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
-/// The type of the condition.
+/// The types of the conditions.
 const KEYSPACES_COVERED: &str = "KeyspacesCovered";
+const HOMES_RECORDED: &str = "HomesRecorded";
+
+/// A condition that only schedules have.
+pub(super) struct CoverageCondition {
+    kind: &'static str,
+    status: ConditionStatus,
+    reason: Reason,
+    message: String,
+}
+
+impl CoverageCondition {
+    pub(super) fn after(self, old: &[Condition], generation: Option<i64>, now: &Time) -> Condition {
+        let same = old
+            .iter()
+            .find(|old| old.type_ == self.kind && old.status == self.status.word());
+        Condition {
+            type_: self.kind.to_owned(),
+            status: self.status.word().to_owned(),
+            reason: self.reason.to_string(),
+            message: self.message,
+            observed_generation: generation,
+            last_transition_time: same.map_or(now, |old| &old.last_transition_time).clone(),
+        }
+    }
+}
 
 /// Whether the backup has saved the keyspace, and not an earlier one of its name.
 pub(super) fn covers(backup: &RaftBackup, keyspace: &KeyspaceStatus) -> bool {
@@ -21,13 +46,7 @@ pub(super) fn covers(backup: &RaftBackup, keyspace: &KeyspaceStatus) -> bool {
 }
 
 /// The condition that names the keyspaces which none of these backups of the cluster has saved.
-pub(super) fn condition(
-    layout: &ObservedMap,
-    backups: &[RaftBackup],
-    old: &[Condition],
-    generation: Option<i64>,
-    now: &Time,
-) -> Condition {
+pub(super) fn keyspaces(layout: &ObservedMap, backups: &[RaftBackup]) -> CoverageCondition {
     let (status, reason, message) = match layout {
         ObservedMap::NoLeader => (
             ConditionStatus::Unknown,
@@ -55,16 +74,39 @@ pub(super) fn condition(
             }
         }
     };
-    let same = old
-        .iter()
-        .find(|old| old.type_ == KEYSPACES_COVERED && old.status == status.word());
-    Condition {
-        type_: KEYSPACES_COVERED.to_owned(),
-        status: status.word().to_owned(),
-        reason: reason.to_string(),
+    CoverageCondition {
+        kind: KEYSPACES_COVERED,
+        status,
+        reason,
         message,
-        observed_generation: generation,
-        last_transition_time: same.map_or(now, |old| &old.last_transition_time).clone(),
+    }
+}
+
+/// The condition that says whether the cluster's files would find its tenants after a loss.
+pub(super) fn homes(cluster: Option<&RaftCluster>) -> CoverageCondition {
+    let location = cluster.and_then(|cluster| cluster.status.as_ref()?.location.as_ref());
+    let (status, reason, message) = match location.map(|location| &location.created_at) {
+        Some(Some(_)) => (
+            ConditionStatus::True,
+            Reason::BackedUp,
+            "the location of the cluster's spec.backup has them",
+        ),
+        Some(None) => (
+            ConditionStatus::False,
+            Reason::LocationPending,
+            "the location of the cluster's spec.backup has no records yet; see the log of the cluster's agent",
+        ),
+        None => (
+            ConditionStatus::False,
+            Reason::NoLocation,
+            "the cluster has no bucket in spec.backup, so after a loss its files would give empty tenants, unless they get restoreFrom",
+        ),
+    };
+    CoverageCondition {
+        kind: HOMES_RECORDED,
+        status,
+        reason,
+        message: message.to_owned(),
     }
 }
 

@@ -90,6 +90,7 @@ async fn reconcile_schedule(
     let uid = uid.as_deref();
     let mut runs: Vec<RunSeen> = made(&backups, raw).map(|run| seen(run, raw, uid)).collect();
     runs.extend(made(&tests, raw).map(|run| seen(run, raw, uid)));
+    let homes = coverage::homes(cluster.as_ref());
     let cluster = cluster
         .as_ref()
         .map(|cluster| with_data(cluster, &layout, raw, runs.is_empty()));
@@ -175,7 +176,12 @@ async fn reconcile_schedule(
     let new = RaftBackupScheduleStatus {
         restorable,
         next_backup_at: next_backup.and_then(|(_, due)| time(due)),
-        ..status(&old, raw.meta().generation, &planned, &layout, &backups)
+        ..status(
+            &old,
+            raw.meta().generation,
+            &planned,
+            [coverage::keyspaces(&layout, &backups), homes],
+        )
     };
     turn::write_status(context, raw, Unseen::Overwrite, &old, &new, |status| &status.conditions).await?;
     Ok(Action::requeue(if refused.is_some() {
@@ -511,17 +517,15 @@ fn time(since: Duration) -> Option<Time> {
     Timestamp::from_second(seconds).ok().map(Time)
 }
 
-/// `backups` are all that the cluster has, also those of other schedules.
 fn status(
     old: &RaftBackupScheduleStatus,
     generation: Option<i64>,
     planned: &SchedulePlan,
-    layout: &ObservedMap,
-    backups: &[RaftBackup],
+    coverage: [coverage::CoverageCondition; 2],
 ) -> RaftBackupScheduleStatus {
     let now = Time(Timestamp::now());
     let mut conditions = conditions(&old.conditions, &planned.conditions, generation, &now);
-    conditions.push(coverage::condition(layout, backups, &old.conditions, generation, &now));
+    conditions.extend(coverage.map(|one| one.after(&old.conditions, generation, &now)));
     RaftBackupScheduleStatus {
         observed_generation: generation,
         conditions,

@@ -172,6 +172,30 @@ async fn an_order_that_has_stayed_in_git_counts_only_where_the_location_has_noth
 }
 
 #[tokio::test]
+async fn a_schedule_says_whether_its_cluster_has_a_location_with_records() {
+    let mut harness = settled(175).await;
+    declare(
+        &harness,
+        "raftbackupschedules",
+        "RaftBackupSchedule",
+        "daily",
+        json!({}),
+    );
+    let agent = AgentPod::start(&harness, 175).await;
+    for (backup, report, reason) in [
+        (Value::Null, json!({}), "NoLocation"),
+        (backup(), json!({"failure": "no conditional writes"}), "LocationPending"),
+        (backup(), json!({"ageSeconds": 0, "createdAt": 60}), "BackedUp"),
+    ] {
+        harness.edit("raftclusters", "orders", |cluster| cluster["spec"]["backup"] = backup);
+        agent.tell(&mut harness, report).await;
+        harness.reconcile_schedule("daily").await.unwrap();
+        let told = &harness.object("raftbackupschedules", "daily")["status"]["conditions"][4];
+        assert_eq!([&told["type"], &told["reason"]], ["HomesRecorded", reason]);
+    }
+}
+
+#[tokio::test]
 async fn a_superseded_cluster_stops_and_stays_stopped_until_it_has_no_location() {
     let (mut harness, agent) = with_location(174).await;
     agent.tell(&mut harness, names(&json!({}))).await;
