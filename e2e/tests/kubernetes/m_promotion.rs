@@ -104,13 +104,13 @@ impl<'a> Site<'a> {
         for cluster in [&self.cp, &self.next] {
             write(cluster, &format!("{}-{key}", cluster.name));
         }
-        let (contents, written_at) = (self.contents(), Instant::now());
+        let now = run(Command::new("date").args(["--utc", "+%FT%TZ"])).unwrap();
+        let (written_at, contents) = (Instant::now(), self.contents());
         for (name, keyspace) in names().iter().zip(&contents) {
             wait_saved(&self.cp, s3, &format!("{FOLDER}%2F{name}%2F"), keyspace.revision);
         }
         for cluster in [&self.cp, &self.next] {
             let schedule = format!("raftbackupschedule/{}-cluster", cluster.name);
-            let now = run(Command::new("date").args(["--utc", "+%FT%TZ"])).unwrap();
             cluster.wait_object(&schedule, "has saved all", |found| {
                 let status = &found["status"];
                 let is_saved = status["restorable"]["until"].as_str() > Some(now.trim());
