@@ -56,7 +56,7 @@ pub enum NameStanding {
 pub struct OtherHome {
     /// Its id.
     pub cluster: String,
-    /// Its name; `None` if only its backups are known.
+    /// `NAMESPACE/NAME`; `None` if only its backups are known.
     pub name: Option<String>,
     /// Its keyspaces, with `default`.
     pub keyspaces: usize,

@@ -67,7 +67,7 @@ impl AgentReports {
 
     /// Why no restore or import may begin to fill a keyspace.
     pub(crate) fn order_obstacle(&self, cluster: &RaftCluster, keyspace: &str) -> Option<Obstacle> {
-        homes::order_obstacle(&cluster.name_any(), keyspace, &self.standing(cluster, keyspace)?)
+        homes::order_obstacle(cluster, keyspace, &self.standing(cluster, keyspace)?)
     }
 
     /// What a cluster's location says of a keyspace; `None` if it has none.
@@ -100,6 +100,7 @@ async fn identity(
     let mut flags = vec![
         format!("--cluster-id={id}"),
         format!("--cluster-name={}", cluster.name_any()),
+        format!("--cluster-namespace={}", namespace_of(cluster)),
         format!("--object={}", cluster.uid().unwrap_or_default()),
     ];
     flags.extend(peers.map(|uid| format!("--peer={uid}")));

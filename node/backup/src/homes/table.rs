@@ -22,6 +22,8 @@ pub struct OwnCluster {
     pub id: String,
     /// Its name, by which the same manifest finds its `default` again.
     pub name: String,
+    /// Only for people: each Kubernetes cluster may have one of this name.
+    pub namespace: String,
     /// The UID of its declaration, which stays when a recovery changes its id.
     pub object: String,
     /// The same of the other clusters of its site.
@@ -44,9 +46,11 @@ pub struct LocationContents {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct ClusterRecord {
-    /// Absent, as `object`, if only its backups are known.
+    /// Absent, as the next two, if only its backups are known.
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    namespace: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     object: Option<String>,
     creates_names: bool,
@@ -240,6 +244,7 @@ impl HomeTable {
         if creates_names || list.is_some() || next != *self {
             let record = ClusterRecord {
                 name: Some(own.name.clone()),
+                namespace: Some(own.namespace.clone()),
                 object: Some(own.object.clone()),
                 creates_names,
                 successor: None,
@@ -391,9 +396,11 @@ impl HomeTable {
             *counts.entry(self.heir(home.cluster())).or_default() += 1;
         }
         counts.retain(|id, _| !self.is_at_site(own, id));
+        let title =
+            |cluster: &ClusterRecord| Some(format!("{}/{}", cluster.namespace.as_ref()?, cluster.name.as_ref()?));
         let other = |(id, keyspaces): (&str, usize)| OtherHome {
             cluster: id.to_owned(),
-            name: self.clusters.get(id).and_then(|cluster| cluster.name.clone()),
+            name: self.clusters.get(id).and_then(title),
             keyspaces,
             saved_until: None,
         };

@@ -72,8 +72,8 @@ pub(super) async fn run(args: &Promote, kubernetes: &Kubernetes) -> Result<(), E
     print_lines(&replaced)?;
     if !args.force {
         return Err(Error::Maintenance(
-            "nothing was changed\n  --force gives up all writes that these clusters have not saved. One that still runs serves on \
-             until it reads the location, and then stops"
+            "nothing was changed\n  --force gives up all writes that these clusters have not saved. One whose time above advances \
+             within minutes still runs: it serves on until it reads the location, and then stops"
                 .to_owned(),
         ));
     }
@@ -82,8 +82,9 @@ pub(super) async fn run(args: &Promote, kubernetes: &Kubernetes) -> Result<(), E
     let patched = clusters.patch(&name, &PatchParams::default(), &patch).await;
     patched.map_err(|error| kubernetes.failed(&format!("cannot change raftcluster/{name}"), error))?;
     print_lines(&[format!(
-        "{}: raftcluster/{name} is promoted; `althing get shardlayouts` shows each tenant as ready once it is loaded",
-        kubernetes.place()
+        "{}: raftcluster/{name} is promoted; `kubectl get shardlayouts -n {}` shows each tenant as ready once it is loaded",
+        kubernetes.place(),
+        cluster.namespace().unwrap_or_default()
     )])
 }
 

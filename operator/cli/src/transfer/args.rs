@@ -44,6 +44,9 @@ pub(crate) struct Agent {
     /// The name of its RaftCluster
     #[arg(long, value_name = "NAME")]
     pub(crate) cluster_name: String,
+    /// The namespace of its RaftCluster
+    #[arg(long, value_name = "NAME")]
+    pub(crate) cluster_namespace: String,
     /// The UID of its RaftCluster
     #[arg(long, value_name = "UID")]
     pub(crate) object: String,

@@ -186,6 +186,7 @@ impl Agent {
             cluster: OwnCluster {
                 id: self.cluster_id.clone(),
                 name: self.cluster_name.clone(),
+                namespace: self.cluster_namespace.clone(),
                 object: self.object.clone(),
                 peers: self.peer.iter().cloned().collect(),
                 promoted_from: self.promoted_from.clone(),

@@ -3,7 +3,7 @@
 use althing_admin::homes::{HomeReport, NameStanding, OtherHome};
 use althing_crds::names::DEFAULT_KEYSPACE;
 use althing_crds::{LocationStatus, OtherHomeStatus, RaftCluster, ShardLayout};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::Timestamp;
 
 use crate::Reason;
@@ -29,9 +29,18 @@ fn obstacle(reason: Reason, message: String) -> Obstacle {
     Obstacle { reason, message, stuck }
 }
 
+/// `neighbour` is any object of the cluster's namespace.
+fn promote_command(cluster: &str, neighbour: &ObjectMeta) -> String {
+    let namespace = neighbour.namespace.as_deref().unwrap_or("default");
+    format!("`kubectl althing promote {cluster} -n {namespace}`")
+}
+
+fn promote_command_of(cluster: &RaftCluster) -> String {
+    promote_command(cluster.metadata.name.as_deref().unwrap_or_default(), &cluster.metadata)
+}
+
 /// Why a keyspace cannot begin; `None` if its name is free.
-fn hindrance(cluster: &str, keyspace: &str, standing: &NameStanding) -> Option<Obstacle> {
-    let promote = format!("`kubectl althing promote {cluster}`");
+fn hindrance(promote: &str, keyspace: &str, standing: &NameStanding) -> Option<Obstacle> {
     let (reason, message) = match standing {
         NameStanding::Free => return None,
         NameStanding::Unknown(why) => (
@@ -93,10 +102,10 @@ fn hindrance(cluster: &str, keyspace: &str, standing: &NameStanding) -> Option<O
 /// Why no restore or import may begin to fill a keyspace. Its order may have stayed in Git, so it counts only where the location has nothing
 /// newer to give.
 #[must_use]
-pub fn order_obstacle(cluster: &str, keyspace: &str, standing: &NameStanding) -> Option<Obstacle> {
+pub fn order_obstacle(cluster: &RaftCluster, keyspace: &str, standing: &NameStanding) -> Option<Obstacle> {
     match standing {
         NameStanding::Unknown(_) | NameStanding::Reserved | NameStanding::Elsewhere(_) | NameStanding::Due(_) => {
-            hindrance(cluster, keyspace, standing)
+            hindrance(&promote_command_of(cluster), keyspace, standing)
         }
         NameStanding::Free
         | NameStanding::Here
@@ -114,7 +123,8 @@ pub(crate) fn keyspace_start(
     is_ordered: bool,
     exists: bool,
 ) -> KeyspaceStart {
-    let Some(obstacle) = hindrance(layout.cluster_name(), &layout.spec.keyspace, standing) else {
+    let promote = promote_command(layout.cluster_name(), &layout.metadata);
+    let Some(obstacle) = hindrance(&promote, &layout.spec.keyspace, standing) else {
         return KeyspaceStart::AsDeclared;
     };
     match standing {
@@ -166,13 +176,13 @@ fn other_home(home: &OtherHome) -> OtherHomeStatus {
     }
 }
 
-fn conflict(cluster: &str, report: &HomeReport) -> Option<Obstacle> {
+fn conflict(promote: &str, report: &HomeReport) -> Option<Obstacle> {
     let twins = report.names.iter();
     let twins = twins.filter(|(_, standing)| matches!(standing, NameStanding::Conflict(_)));
     let names = Vec::from_iter(twins.map(|(name, _)| name.as_str()).take(NAMES_MAX));
     let message = format!(
         "the location of spec.backup has another home for keyspaces that this cluster serves, such as {}. If this is a copy, name \
-         another folder. If the other cluster is lost and these keys are the right ones, run `kubectl althing promote {cluster}`",
+         another folder. If the other cluster is lost and these keys are the right ones, run {promote}",
         names.join(", ")
     );
     (!names.is_empty()).then(|| obstacle(Reason::SharedLocation, message))
@@ -187,7 +197,7 @@ pub fn plan(
     default: &NameStanding,
     is_ordered: bool,
 ) -> LocationPlan {
-    let name = cluster.metadata.name.as_deref().unwrap_or_default();
+    let promote = promote_command_of(cluster);
     let told = cluster.status.as_ref().and_then(|status| status.location.clone());
     let mut status = told.unwrap_or_default();
     if let Some(report) = report {
@@ -206,8 +216,11 @@ pub fn plan(
         obstacle(Reason::Superseded, message)
     });
     let is_loaded = matches!(default, NameStanding::Due(_) | NameStanding::Unloadable(_));
-    let hindrance = if is_ordered { order_obstacle } else { hindrance };
-    let hindrance = hindrance(name, DEFAULT_KEYSPACE, default);
+    let hindrance = if is_ordered {
+        order_obstacle(cluster, DEFAULT_KEYSPACE, default)
+    } else {
+        hindrance(&promote, DEFAULT_KEYSPACE, default)
+    };
     let exists = cluster.status.as_ref().is_some_and(|status| status.bootstrapped);
     let (loading, unborn) = match hindrance {
         Some(_) if is_loaded => (hindrance, None),
@@ -215,7 +228,7 @@ pub fn plan(
     };
     LocationPlan {
         status: Some(status),
-        held: superseded.or(unborn).or_else(|| conflict(name, report?)).map(held),
+        held: superseded.or(unborn).or_else(|| conflict(&promote, report?)).map(held),
         loading: loading.map(held),
     }
 }

@@ -455,7 +455,7 @@ fn begin(wanted: &Wanted, observed: &RunObserved) -> RunPlan {
     if !cluster.bootstrapped {
         return RunPlan::wait(
             Reason::NotBootstrapped,
-            format!("RaftCluster {name} does not exist yet"),
+            format!("RaftCluster {name} is not bootstrapped yet: see its conditions"),
         );
     }
     if cluster.stopped == Some(StopCause::Superseded) {

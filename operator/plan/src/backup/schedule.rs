@@ -272,7 +272,7 @@ fn hindrance(schedule: &Schedule, cluster: Option<ClusterSeen>) -> Option<Hindra
         Some(cluster) if cluster.deleting => is(Reason::ClusterDeleting, "the cluster is being deleted", false),
         Some(cluster) if !cluster.bootstrapped => is(
             Reason::NotBootstrapped,
-            "the cluster does not exist yet, or is being restored",
+            "the cluster is not bootstrapped yet, or is being restored",
             false,
         ),
         Some(cluster) if cluster.stopped == Some(StopCause::Superseded) => is(

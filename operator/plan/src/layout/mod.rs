@@ -291,7 +291,10 @@ pub fn plan(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan 
         ObservedMap::NoLeader if cluster.bootstrapped => no_leader(desired),
         ObservedMap::NoLeader => LayoutPlan::obstacle(
             Reason::NotBootstrapped,
-            format!("RaftCluster {} does not exist yet: see its conditions", desired.cluster),
+            format!(
+                "RaftCluster {} is not bootstrapped yet: see its conditions",
+                desired.cluster
+            ),
             false,
         ),
     }

@@ -24,6 +24,7 @@ impl Cluster {
         let own = OwnCluster {
             id: id(number),
             name: name.to_owned(),
+            namespace: "shop".to_owned(),
             object: object(&number),
             peers: peers.iter().map(object).collect(),
             promoted_from: Vec::new(),
@@ -114,6 +115,7 @@ async fn the_same_files_at_a_second_site_get_nothing_and_leave_no_trace() {
     assert_eq!(standings, [Elsewhere(id(1)), Elsewhere(id(1)), Reserved]);
     let others = Vec::from_iter(second.other_homes.iter().map(|one| (&one.cluster, one.keyspaces)));
     assert_eq!(others, [(&id(1), 2)]);
+    assert_eq!(second.other_homes[0].name.as_deref(), Some("shop/cp"));
     assert_eq!(storage.names("_homes").await.unwrap(), before);
 
     let own = first.round(&storage).await;
@@ -275,8 +277,8 @@ async fn old_versions_go_and_an_idle_table_is_written_again_each_day() {
 }
 
 const FORMAT_1: &str = r#"{"format":1,"founder":"0000000000000001","createdAt":900,"writtenAt":1000,"clusters":{
-"0000000000000001":{"name":"cp","object":"object-1","createsNames":false,"successor":"0000000000000005"},
-"0000000000000005":{"name":"cp","object":"object-5","createsNames":true}},"tenants":{
+"0000000000000001":{"name":"cp","namespace":"shop","object":"object-1","createsNames":false,"successor":"0000000000000005"},
+"0000000000000005":{"name":"cp","namespace":"shop","object":"object-5","createsNames":true}},"tenants":{
 "blue":{"holders":[{"cluster":"0000000000000001","uid":"0000000000000001-2"},{"cluster":"0000000000000005","uid":"0000000000000001-2"}],"state":"loading"},
 "cp/default":{"holders":[{"cluster":"0000000000000001","uid":"0000000000000001-1"}],"state":"serving"},
 "deleted":{"holders":[{"cluster":"0000000000000001","uid":"0000000000000001-3"}],"state":"deleted"},
