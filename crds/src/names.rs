@@ -34,6 +34,8 @@ pub const LABEL_KEYSPACE_OF: &str = "althing.dev/keyspace-of";
 pub const ANNOTATION_KEYSPACE: &str = "althing.dev/keyspace";
 /// The annotation of these two, and of a layout's `RaftRestore`, with the UID of their tenant.
 pub const ANNOTATION_TENANT: &str = "althing.dev/tenant-uid";
+/// On whatever orders a restore, with a cluster's id: it may fill a keyspace that this cluster has not got from its backup location.
+pub const ANNOTATION_RESTORE_INTO: &str = "althing.dev/restore-into";
 /// The annotation by which a Secret accepts the credentials of a layout: `namespace/name`.
 pub const ANNOTATION_ACCEPT_FROM: &str = "althing.dev/accept-from";
 /// The label with a member's ordinal.

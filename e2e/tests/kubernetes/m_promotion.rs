@@ -198,14 +198,21 @@ fn one_order_brings_back_the_tenants_of_a_location_that_a_release_has_written() 
     let listed = run(Command::new("tar").arg("-xvf").arg(archive).current_dir(&unpacked)).unwrap();
     for file in listed.lines().filter(|file| unpacked.path().join(file).is_file()) {
         if let Some(key) = file.splitn(3, '/').nth(2) {
-            s3.upload(&testbed, &unpacked.path().join(file), &format!("{FOLDER}/{key}"))
-                .unwrap();
+            let is_damaged = key.starts_with("deleted/") && key.contains(".rows");
+            for (file, folder) in [(file, "copy"), (if is_damaged { "served.json" } else { file }, FOLDER)] {
+                s3.upload(&testbed, &unpacked.path().join(file), &format!("{folder}/{key}"))
+                    .unwrap();
+            }
         }
     }
     let (site, mut unencrypted) = (Site::new(&testbed, "released-site"), storage(&s3));
     unencrypted["keySecretName"].take();
     let (cp, objects) = (&site.cp, namespace(&site.cp, &s3));
-    let layouts = ["moved", "deleted"].map(|name| layout(cp, name));
+    let mut layouts = ["moved", "deleted"].map(|name| layout(cp, name));
+    // Its newest backup is damaged, and an order has stayed in its file.
+    let mut sound = unencrypted.clone();
+    sound["s3"]["folder"] = "copy".into();
+    layouts[1]["spec"]["restoreFrom"] = json!({"storage": sound, "history": "00000000000000c1"});
     apply(
         cp,
         objects
@@ -217,6 +224,14 @@ fn one_order_brings_back_the_tenants_of_a_location_that_a_release_has_written() 
     let refusal = promote(cp, &["--force"]).unwrap_err().to_string();
     assert!(refusal.contains("name one with --from"), "{refusal}");
     promote(cp, &["--force", "--from=00000000000000c1"]).unwrap();
+    wait_reason(cp, "shardlayout/deleted", "RestoreFailed");
+    let (.., advice) = condition_of(&cp.layout("deleted"), "Ready").unwrap();
+    let consent = advice
+        .split([' ', ','])
+        .find(|word| word.contains("restore-into="))
+        .expect(&advice);
+    assert_eq!(cp.kubectl(&["get", "raftrestores", "-o=name"]), "");
+    cp.kubectl(&["annotate", "shardlayout/deleted", consent.trim_end_matches('.')]);
     let served: Value = serde_json::from_slice(&std::fs::read(unpacked.path().join("served.json")).unwrap()).unwrap();
     for name in ["moved", "deleted"] {
         cp.wait_layout(name, 1);

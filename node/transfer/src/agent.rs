@@ -23,7 +23,7 @@ use tracing::{info, warn};
 
 use crate::backup::now;
 use crate::endpoints::Endpoints;
-use crate::error::TransferError;
+use crate::error::{FailureKind, TransferError};
 use crate::frontend::{Frontend, run_interruptibly};
 use crate::location::BackupLocation;
 use crate::restore::{self, CONCURRENT_LOADS_MAX, RestoreRequest, RestoreScope};
@@ -51,7 +51,8 @@ pub struct AgentRequest {
 /// A load that has failed.
 struct LoadFailure {
     standing: NameStanding,
-    at: Instant,
+    /// `None` after damage: each try would end the load of another backup that a person has ordered.
+    retry_at: Option<Instant>,
 }
 
 #[derive(Default)]
@@ -184,7 +185,7 @@ impl Agent<'_> {
         loop {
             let (next, table) = {
                 let state = self.state.lock();
-                let rests = |failure: &LoadFailure| failure.at.elapsed() < self.request.round * RETRY_ROUNDS;
+                let rests = |failure: &LoadFailure| failure.retry_at.is_none_or(|at| Instant::now() < at);
                 let may_begin =
                     |name: &&String| !running.contains(*name) && !state.failures.get(*name).is_some_and(rests);
                 let mut next = Vec::from_iter(state.due.iter().filter(may_begin).cloned());
@@ -207,14 +208,21 @@ impl Agent<'_> {
         }
     }
 
-    fn note(&self, keyspace: String, loaded: Result<(), NameStanding>) {
+    fn note(&self, keyspace: String, loaded: Result<(), TransferError>) {
         let mut state = self.state.lock();
         state.due.remove(&keyspace);
         state.failures.remove(&keyspace);
-        if let Err(standing) = loaded {
-            let at = Instant::now();
-            state.failures.insert(keyspace, LoadFailure { standing, at });
-        }
+        let Err(error) = loaded else { return };
+        warn!("{keyspace} is not loaded: {error}");
+        let TransferReport { failure, is_final, .. } = error.report();
+        let is_damaged = matches!(error.kind, FailureKind::Damage);
+        let standing = if is_damaged || is_final == Some(true) {
+            NameStanding::Unloadable(failure.unwrap_or_default())
+        } else {
+            NameStanding::Due(failure)
+        };
+        let retry_at = (!is_damaged).then(|| Instant::now() + self.request.round * RETRY_ROUNDS);
+        state.failures.insert(keyspace, LoadFailure { standing, retry_at });
     }
 
     /// What is to be restored. A refusal if nothing may be.
@@ -231,9 +239,8 @@ impl Agent<'_> {
         let status = endpoints.target()?.status().await?;
         if restore::has_other_recipients(&saved, restore::recipients(status.as_ref())) {
             return Err(TransferError::refusal(format!(
-                "tenant {0} was given to other Secrets; only if this layout's clients may have its keys, set spec.tenantUID: {0} \
-                 with spec.restoreFrom",
-                newest.uid
+                "tenant {} was given to other Secrets, so this layout's clients may be the wrong ones; its newest backups have the history {}",
+                newest.uid, newest.cluster
             )));
         }
         Ok(RestoreRequest {
@@ -252,20 +259,10 @@ impl Agent<'_> {
         })
     }
 
-    /// The error is what the operator is told.
-    async fn load(&self, table: &HomeTable, keyspace: &str) -> Result<(), NameStanding> {
+    async fn load(&self, table: &HomeTable, keyspace: &str) -> Result<(), TransferError> {
         let endpoints = self.endpoints.of_keyspace(keyspace);
-        let failed = |error: TransferError| {
-            warn!("{keyspace} is not loaded: {error}");
-            let TransferReport { failure, is_final, .. } = error.report();
-            match is_final {
-                Some(true) => NameStanding::Unloadable(failure.unwrap_or_default()),
-                Some(false) | None => NameStanding::Due(failure),
-            }
-        };
-        let request = self.order(table, keyspace, &endpoints).await.map_err(failed)?;
-        let restored = restore::run(&request, &endpoints, self.frontend).await;
-        info!("{}", restored.map_err(failed)?.summary);
+        let request = self.order(table, keyspace, &endpoints).await?;
+        info!("{}", restore::run(&request, &endpoints, self.frontend).await?.summary);
         Ok(())
     }
 }

@@ -31,6 +31,8 @@ pub(crate) enum FailureKind {
     Unreachable(Unreachable),
     /// The storage does not respond, or refuses.
     Storage,
+    /// An object of the backup is damaged.
+    Damage,
     Other,
 }
 
@@ -95,6 +97,8 @@ impl From<BackupError> for TransferError {
             FailureKind::Resumable
         } else if matches!(error, BackupError::Storage { .. }) {
             FailureKind::Storage
+        } else if matches!(error, BackupError::Damaged { .. }) {
+            FailureKind::Damage
         } else {
             FailureKind::Other
         };

@@ -7,9 +7,11 @@ use std::time::{Duration, Instant};
 
 use althing_admin::homes::{HomeReport, NameStanding};
 use althing_crds::{ClusterBackup, RaftCluster, names};
-use althing_plan::backup::homes::{self, LocationPlan};
+use althing_plan::backup::homes::{self, LocationPlan, NameVerdict};
 use althing_plan::layout::Obstacle;
 use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, ListParams, PostParams};
 use kube::core::DeserializeGuard;
 use kube::{Api, Resource, ResourceExt};
@@ -25,6 +27,8 @@ use crate::error::{Error, is_not_found};
 
 /// A name was free so long ago at most when a tenant gets it. That is a round of the agent and two turns of the cluster.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(30);
+/// An agent that has failed for so long is started again: only a new pod gets a Secret's corrected credentials.
+const FAILURE_TIME_MAX: Duration = Duration::from_secs(60);
 /// On the Job: a digest of its spec, which cannot be changed.
 const ANNOTATION_SPEC: &str = "althing.dev/agent-spec";
 
@@ -65,9 +69,24 @@ impl AgentReports {
         })
     }
 
-    /// Why no restore or import may begin to fill a keyspace.
-    pub(crate) fn order_obstacle(&self, cluster: &RaftCluster, keyspace: &str) -> Option<Obstacle> {
-        homes::order_obstacle(cluster, keyspace, &self.standing(cluster, keyspace)?)
+    /// [`Self::standing`], for an object that would fill the keyspace.
+    pub(crate) fn verdict(&self, cluster: &RaftCluster, keyspace: &str, object: &ObjectMeta) -> Option<NameVerdict> {
+        Some(NameVerdict::new(
+            cluster,
+            keyspace,
+            self.standing(cluster, keyspace)?,
+            object,
+        ))
+    }
+
+    /// Why that object's restore or import may not begin.
+    pub(crate) fn order_obstacle(
+        &self,
+        cluster: &RaftCluster,
+        keyspace: &str,
+        object: &ObjectMeta,
+    ) -> Option<Obstacle> {
+        self.verdict(cluster, keyspace, object)?.order_obstacle()
     }
 
     /// What a cluster's location says of a keyspace; `None` if it has none.
@@ -125,6 +144,13 @@ fn is_agent(job: &Job) -> bool {
     job.annotations().contains_key(ANNOTATION_SPEC)
 }
 
+fn has_failed_for_long(job: &Job, report: &HomeReport) -> bool {
+    let is_old = job
+        .creation_timestamp()
+        .is_some_and(|born| born.0 + FAILURE_TIME_MAX < Timestamp::now());
+    is_old && report.failure.is_some() && report.age_seconds.is_none_or(|age| age > FAILURE_TIME_MAX.as_secs())
+}
+
 async fn delete(jobs: &Api<Job>, job: &Job) -> Result<(), Error> {
     let how = DeleteParams {
         preconditions: exactly(job.uid()).preconditions,
@@ -165,7 +191,12 @@ async fn ask(
         Some(found) => {
             if found.annotations().get(ANNOTATION_SPEC) == Some(&spec) {
                 match ask_agent(context, &context.admin(&key(cluster)), &found).await? {
-                    AgentAnswer::Report(report) => return Ok(Ok(report)),
+                    AgentAnswer::Report(report) => {
+                        if may_act && has_failed_for_long(&found, &report) {
+                            delete(&jobs, &found).await?;
+                        }
+                        return Ok(Ok(report));
+                    }
                     AgentAnswer::Silence(why) => return Ok(Err(why)),
                     AgentAnswer::NeedsNewJob => {}
                 }
@@ -196,8 +227,9 @@ async fn end(context: &Context, cluster: &RaftCluster) -> LocationPlan {
         }
     };
     context.agents.forget(&key(cluster));
+    let remains = had_one && ended.await.is_err();
     LocationPlan {
-        status: (had_one && ended.await.is_err()).then(Default::default),
+        status: homes::without_location(cluster).or_else(|| remains.then(Default::default)),
         ..LocationPlan::default()
     }
 }

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use althing_admin::homes::NameStanding;
-use althing_crds::names::{ANNOTATION_TENANT, DEFAULT_KEYSPACE};
+use althing_crds::names::{ANNOTATION_RESTORE_INTO, ANNOTATION_TENANT, DEFAULT_KEYSPACE};
 use althing_crds::{BackupCluster, RaftCluster, RaftRestore, RaftRestoreSpec, RestoreSource, ShardLayout};
 use althing_plan::Reason;
 use althing_plan::backup::run::COMPLETE;
@@ -99,6 +99,10 @@ async fn keep<K: Resource<DynamicType = ()>>(
     let outcome = match restores.get_opt(&name).await {
         Err(error) => Err(error),
         Ok(None) => {
+            let consent = owner.annotations().get_key_value(ANNOTATION_RESTORE_INTO);
+            wanted
+                .annotations_mut()
+                .extend(consent.map(|(key, id)| (key.clone(), id.clone())));
             wanted.metadata.namespace = cluster.namespace();
             wanted.metadata.owner_references = owner.controller_owner_ref(&()).map(|owner| vec![owner]);
             restores.create(&PostParams::default(), &wanted).await.map(drop)
@@ -172,7 +176,7 @@ pub(crate) async fn restore_cluster(context: &Context, cluster: &RaftCluster, lo
         return await_end(context, cluster).await;
     }
     let Obstacle { reason, message, stuck } = match &cluster.spec.restore_from {
-        _ if let Some(obstacle) = context.agents.order_obstacle(cluster, DEFAULT_KEYSPACE) => restoring(obstacle.message),
+        _ if let Some(obstacle) = context.agents.order_obstacle(cluster, DEFAULT_KEYSPACE, cluster.meta()) => restoring(obstacle.message),
         Some(source) => {
             let wanted = RaftRestore::new(&cluster_restore_name(cluster), spec(source, cluster, DEFAULT_KEYSPACE));
             keep(context, cluster, cluster, wanted, CORRECT_SOURCE).await
@@ -259,8 +263,12 @@ pub(crate) async fn pending_restores(
     } else {
         Vec::new()
     };
-    let cluster_declares_restore =
-        cluster.spec.restore_from.is_some() || declared.iter().any(|restore| restore.spec.is_of_all());
+    let is_recovered = matches!(
+        context.agents.standing(cluster, DEFAULT_KEYSPACE),
+        Some(NameStanding::Due(_) | NameStanding::Unloadable(_))
+    );
+    let cluster_declares_restore = !is_recovered
+        && (cluster.spec.restore_from.is_some() || declared.iter().any(|restore| restore.spec.is_of_all()));
     // Otherwise there is none, and a thousand new layouts need not ask.
     let of_cluster = if cluster_declares_restore || has_closed_keyspace {
         cluster_restore(context, cluster, layout).await?
@@ -279,7 +287,7 @@ pub(crate) async fn pending_restores(
             pod_template: spec.pod_template,
         }),
         awaits_order: awaits(&declared, &layout.spec.keyspace),
-        standing: context.agents.standing(cluster, &layout.spec.keyspace),
+        verdict: context.agents.verdict(cluster, &layout.spec.keyspace, layout.meta()),
     })
 }
 

@@ -110,7 +110,7 @@ pub(super) async fn observe<K: Run>(context: &Context, raw: &K, wanted: &Wanted)
             location: cluster
                 .as_ref()
                 .filter(|_| wanted.work == Work::Restore && raw.replacement().is_none())
-                .and_then(|cluster| context.agents.order_obstacle(cluster, &wanted.keyspace)),
+                .and_then(|cluster| context.agents.order_obstacle(cluster, &wanted.keyspace, raw.meta())),
             awaits_upgrade: tenants.as_ref().is_some_and(|list| !list.is_closed_by_default()),
         },
         tenants,

@@ -312,7 +312,10 @@ impl<'a> MigrationTurn<'a> {
                 .or_else(|| target.refusal(self.context, layout, &self.tenant_trust, source)),
             (Ok(layout), None)
                 if let Some(cluster) = target.raw()
-                    && let Some(obstacle) = self.context.agents.order_obstacle(cluster, &layout.spec.keyspace) =>
+                    && let Some(obstacle) =
+                        self.context
+                            .agents
+                            .order_obstacle(cluster, &layout.spec.keyspace, &self.raw.metadata) =>
             {
                 Some(obstacle)
             }

@@ -166,8 +166,27 @@ async fn an_order_that_has_stayed_in_git_counts_only_where_the_location_has_noth
         .await;
     assert_eq!(layout_reason(&mut harness, "green").await, "RestoreFailed");
     assert!(degraded(&harness, "shardlayouts", "green").contains("its backup is damaged"));
-    layout_reason(&mut harness, "blue").await;
-    assert_eq!(harness.names("raftrestores"), ["blue-keyspace"]);
+    for (id, restores) in [
+        (json!("00000000000000a1"), 0),
+        (harness.status()["clusterId"].clone(), 1),
+    ] {
+        harness.edit("shardlayouts", "blue", |blue| {
+            blue["metadata"]["annotations"] = json!({"althing.dev/restore-into": id});
+        });
+        layout_reason(&mut harness, "blue").await;
+        assert_eq!(harness.names("raftrestores").len(), restores);
+    }
+    declare(
+        &harness,
+        "raftrestores",
+        "RaftRestore",
+        "old",
+        json!({"keyspace": "green"}),
+    );
+    for name in ["old", "blue-keyspace"] {
+        reconcile_restore(&mut harness, name, 2).await;
+    }
+    assert_eq!(harness.names("jobs"), ["blue-keyspace-restore", JOB]);
     assert!(is_closed(&harness, "green"));
 }
 
@@ -202,7 +221,10 @@ async fn a_superseded_cluster_stops_and_stays_stopped_until_it_has_no_location()
     harness.declare("blue", 0, json!({"keyspace": "blue"}));
     harness.settle_layout("blue").await;
     let claims = harness.names("persistentvolumeclaims");
-    for report in [json!({"ageSeconds": 0, "supersededBy": "b2"}), names(&json!({}))] {
+    for report in [
+        json!({"ageSeconds": 0, "createdAt": 60, "supersededBy": "b2"}),
+        names(&json!({})),
+    ] {
         harness.restart();
         agent.tell(&mut harness, report).await;
         assert_eq!(harness.names("pods"), ["agent"]);
@@ -218,5 +240,27 @@ async fn a_superseded_cluster_stops_and_stays_stopped_until_it_has_no_location()
     });
     harness.settle().await;
     assert_eq!(harness.names("jobs"), Vec::<String>::new());
-    assert_eq!(harness.status()["location"], Value::Null);
+
+    // Its file is applied again, before any agent reports.
+    harness.edit("raftclusters", "orders", |cluster| cluster["spec"]["backup"] = backup());
+    agent.tell(&mut harness, json!({})).await;
+    assert_eq!(harness.names("pods"), ["agent"]);
+    // The folder turns out to be another.
+    agent.tell(&mut harness, names(&json!({}))).await;
+    harness.settle().await;
+}
+
+#[tokio::test]
+async fn an_agent_that_fails_for_long_is_started_again_with_the_present_credentials() {
+    let (mut harness, agent) = with_location(176).await;
+    harness.edit("jobs", JOB, |job| {
+        job["metadata"]["creationTimestamp"] = json!("2020-01-01T00:00:00Z")
+    });
+    let first = harness.object("jobs", JOB)["metadata"]["uid"].clone();
+    for (age, stays) in [(10, true), (61, false)] {
+        agent
+            .tell(&mut harness, json!({"ageSeconds": age, "failure": "403"}))
+            .await;
+        assert_eq!(harness.object("jobs", JOB)["metadata"]["uid"] == first, stays);
+    }
 }

@@ -1,8 +1,8 @@
 //! What the records of a cluster's backup location mean for it and its layouts: nothing begins empty while its keys may be elsewhere.
 
 use althing_admin::homes::{HomeReport, NameStanding, OtherHome};
-use althing_crds::names::DEFAULT_KEYSPACE;
-use althing_crds::{LocationStatus, OtherHomeStatus, RaftCluster, ShardLayout};
+use althing_crds::names::{ANNOTATION_RESTORE_INTO, DEFAULT_KEYSPACE};
+use althing_crds::{LocationStatus, OtherHomeStatus, RaftCluster};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::Timestamp;
 
@@ -29,18 +29,83 @@ fn obstacle(reason: Reason, message: String) -> Obstacle {
     Obstacle { reason, message, stuck }
 }
 
-/// `neighbour` is any object of the cluster's namespace.
-fn promote_command(cluster: &str, neighbour: &ObjectMeta) -> String {
-    let namespace = neighbour.namespace.as_deref().unwrap_or("default");
-    format!("`kubectl althing promote {cluster} -n {namespace}`")
+fn promote_command(cluster: &RaftCluster) -> String {
+    let [name, namespace] =
+        [&cluster.metadata.name, &cluster.metadata.namespace].map(|part| part.clone().unwrap_or_default());
+    format!("`kubectl althing promote {name} -n {namespace}`")
 }
 
-fn promote_command_of(cluster: &RaftCluster) -> String {
-    promote_command(cluster.metadata.name.as_deref().unwrap_or_default(), &cluster.metadata)
+/// What a location says of a keyspace, for an object that would fill it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NameVerdict {
+    standing: NameStanding,
+    /// Why the keyspace cannot begin; `None` if its name is free.
+    hindrance: Option<Obstacle>,
+    /// Whether the object names this cluster, and so has not stayed in Git from an earlier one.
+    has_consent: bool,
 }
 
-/// Why a keyspace cannot begin; `None` if its name is free.
-fn hindrance(promote: &str, keyspace: &str, standing: &NameStanding) -> Option<Obstacle> {
+impl NameVerdict {
+    /// `object` is a layout, a cluster, a restore or a migration.
+    #[must_use]
+    pub fn new(cluster: &RaftCluster, keyspace: &str, standing: NameStanding, object: &ObjectMeta) -> Self {
+        let id = cluster.status.as_ref().and_then(|status| status.cluster_id.as_ref());
+        let named = object
+            .annotations
+            .as_ref()
+            .and_then(|all| all.get(ANNOTATION_RESTORE_INTO));
+        let consent = format!("{ANNOTATION_RESTORE_INTO}={}", id.map_or("", String::as_str));
+        Self {
+            hindrance: hindrance(&promote_command(cluster), &consent, keyspace, &standing),
+            has_consent: id.is_some() && named == id,
+            standing,
+        }
+    }
+
+    /// Why no restore or import may begin. Its order may have stayed in Git, so it counts only where the location has no tenant for it.
+    #[must_use]
+    pub fn order_obstacle(&self) -> Option<Obstacle> {
+        match self.standing {
+            NameStanding::Unloadable(_) if self.has_consent => None,
+            NameStanding::Unknown(_)
+            | NameStanding::Reserved
+            | NameStanding::Elsewhere(_)
+            | NameStanding::Due(_)
+            | NameStanding::Unloadable(_) => self.hindrance.clone(),
+            NameStanding::Free
+            | NameStanding::Here
+            | NameStanding::Peer(_)
+            | NameStanding::Conflict(_)
+            | NameStanding::Unrecorded => None,
+        }
+    }
+
+    /// `is_ordered`: a restore or an import is declared for it. `exists`: the keyspace is there, and closed.
+    pub(crate) fn keyspace_start(&self, is_ordered: bool, exists: bool) -> KeyspaceStart {
+        let Some(obstacle) = self.hindrance.clone() else {
+            return KeyspaceStart::AsDeclared;
+        };
+        match self.standing {
+            NameStanding::Unloadable(_) if is_ordered && self.has_consent => KeyspaceStart::AsDeclared,
+            NameStanding::Unrecorded if is_ordered => KeyspaceStart::AsDeclared,
+            NameStanding::Due(_) | NameStanding::Unloadable(_) => KeyspaceStart::Closed(obstacle),
+            // A restore that a person has begun has closed it.
+            NameStanding::Here | NameStanding::Peer(_) | NameStanding::Unrecorded if exists => {
+                KeyspaceStart::AsDeclared
+            }
+            NameStanding::Free
+            | NameStanding::Here
+            | NameStanding::Reserved
+            | NameStanding::Peer(_)
+            | NameStanding::Elsewhere(_)
+            | NameStanding::Conflict(_)
+            | NameStanding::Unknown(_)
+            | NameStanding::Unrecorded => KeyspaceStart::Refused(obstacle),
+        }
+    }
+}
+
+fn hindrance(promote: &str, consent: &str, keyspace: &str, standing: &NameStanding) -> Option<Obstacle> {
     let (reason, message) = match standing {
         NameStanding::Free => return None,
         NameStanding::Unknown(why) => (
@@ -86,62 +151,21 @@ fn hindrance(promote: &str, keyspace: &str, standing: &NameStanding) -> Option<O
         ),
         NameStanding::Unloadable(why) if keyspace == DEFAULT_KEYSPACE => (
             Reason::RestoreFailed,
-            format!("keyspace {keyspace} is not loaded: {why}. Name a backup in spec.restoreFrom"),
+            format!(
+                "keyspace {keyspace} is not loaded: {why}. To load a backup all the same, name it in the cluster's spec.restoreFrom, with \
+                 savedKeyspace, and annotate the cluster with {consent}"
+            ),
         ),
         NameStanding::Unloadable(why) => (
             Reason::RestoreFailed,
             format!(
-                "keyspace {keyspace} is not loaded: {why}. Name a backup in spec.restoreFrom; for an empty keyspace, delete this layout \
+                "keyspace {keyspace} is not loaded: {why}. To load a backup all the same, name it in the layout's spec.restoreFrom or in a \
+                 RaftRestore, and annotate that object with {consent}. For an empty keyspace, delete the layout \
                  with deletionPolicy Delete and deletionGraceSeconds 0, and apply it again"
             ),
         ),
     };
     Some(obstacle(reason, message))
-}
-
-/// Why no restore or import may begin to fill a keyspace. Its order may have stayed in Git, so it counts only where the location has nothing
-/// newer to give.
-#[must_use]
-pub fn order_obstacle(cluster: &RaftCluster, keyspace: &str, standing: &NameStanding) -> Option<Obstacle> {
-    match standing {
-        NameStanding::Unknown(_) | NameStanding::Reserved | NameStanding::Elsewhere(_) | NameStanding::Due(_) => {
-            hindrance(&promote_command_of(cluster), keyspace, standing)
-        }
-        NameStanding::Free
-        | NameStanding::Here
-        | NameStanding::Peer(_)
-        | NameStanding::Conflict(_)
-        | NameStanding::Unloadable(_)
-        | NameStanding::Unrecorded => None,
-    }
-}
-
-/// `is_ordered`: a restore or an import is declared for it. `exists`: the keyspace is there, and closed.
-pub(crate) fn keyspace_start(
-    layout: &ShardLayout,
-    standing: &NameStanding,
-    is_ordered: bool,
-    exists: bool,
-) -> KeyspaceStart {
-    let promote = promote_command(layout.cluster_name(), &layout.metadata);
-    let Some(obstacle) = hindrance(&promote, &layout.spec.keyspace, standing) else {
-        return KeyspaceStart::AsDeclared;
-    };
-    match standing {
-        NameStanding::Unloadable(_) if layout.spec.restore_from.is_some() => KeyspaceStart::AsDeclared,
-        NameStanding::Unrecorded if is_ordered => KeyspaceStart::AsDeclared,
-        NameStanding::Due(_) | NameStanding::Unloadable(_) => KeyspaceStart::Closed(obstacle),
-        // A restore that a person has begun has closed it.
-        NameStanding::Here | NameStanding::Peer(_) | NameStanding::Unrecorded if exists => KeyspaceStart::AsDeclared,
-        NameStanding::Free
-        | NameStanding::Here
-        | NameStanding::Reserved
-        | NameStanding::Peer(_)
-        | NameStanding::Elsewhere(_)
-        | NameStanding::Conflict(_)
-        | NameStanding::Unknown(_)
-        | NameStanding::Unrecorded => KeyspaceStart::Refused(obstacle),
-    }
 }
 
 /// What a cluster's location means for it.
@@ -197,14 +221,17 @@ pub fn plan(
     default: &NameStanding,
     is_ordered: bool,
 ) -> LocationPlan {
-    let promote = promote_command_of(cluster);
+    let promote = promote_command(cluster);
     let told = cluster.status.as_ref().and_then(|status| status.location.clone());
     let mut status = told.unwrap_or_default();
     if let Some(report) = report {
         status = LocationStatus {
-            created_at: time(report.created_at),
-            // A record that has gone opens nothing.
-            superseded_by: status.superseded_by.or_else(|| report.superseded_by.clone()),
+            created_at: time(report.created_at).or_else(|| status.created_at.clone()),
+            // A record that has gone opens nothing. After a time without a location, this may be another.
+            superseded_by: status
+                .created_at
+                .and(status.superseded_by)
+                .or_else(|| report.superseded_by.clone()),
             other_homes: report.other_homes.iter().map(other_home).collect(),
         };
     }
@@ -216,10 +243,11 @@ pub fn plan(
         obstacle(Reason::Superseded, message)
     });
     let is_loaded = matches!(default, NameStanding::Due(_) | NameStanding::Unloadable(_));
+    let verdict = NameVerdict::new(cluster, DEFAULT_KEYSPACE, default.clone(), &cluster.metadata);
     let hindrance = if is_ordered {
-        order_obstacle(cluster, DEFAULT_KEYSPACE, default)
+        verdict.order_obstacle()
     } else {
-        hindrance(&promote, DEFAULT_KEYSPACE, default)
+        verdict.hindrance
     };
     let exists = cluster.status.as_ref().is_some_and(|status| status.bootstrapped);
     let (loading, unborn) = match hindrance {
@@ -231,4 +259,14 @@ pub fn plan(
         held: superseded.or(unborn).or_else(|| conflict(&promote, report?)).map(held),
         loading: loading.map(held),
     }
+}
+
+/// The status of a cluster that has no location now. A superseded one is to stop at once if its file is applied again.
+#[must_use]
+pub fn without_location(cluster: &RaftCluster) -> Option<LocationStatus> {
+    let superseded_by = cluster.status.as_ref()?.location.as_ref()?.superseded_by.clone();
+    superseded_by.is_some().then(|| LocationStatus {
+        superseded_by,
+        ..LocationStatus::default()
+    })
 }

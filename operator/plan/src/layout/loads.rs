@@ -3,14 +3,13 @@
 //! A layout that was declared before its cluster's restore ended never gets an empty keyspace. If that restore has not filled it, it has
 //! a restore of its own from the same backups, which succeeds or says why not.
 
-use althing_admin::homes::NameStanding;
 use althing_admin::transfer::is_loading;
 use althing_crds::names::DEFAULT_KEYSPACE;
 use althing_crds::{RestoreSource, ShardLayout};
 
 use super::{LayoutObserved, LayoutPlan, LayoutStep, ObservedMap, Obstacle};
 use crate::Reason;
-use crate::backup::homes::{self, KeyspaceStart};
+use crate::backup::homes::{KeyspaceStart, NameVerdict};
 
 /// The orders that bring keys to a layout's keyspace, beside its own `spec.restoreFrom`.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -22,7 +21,7 @@ pub struct PendingLoads {
     /// Whether a `RaftRestore`, or a migration from an etcd, is to fill it.
     pub awaits_order: bool,
     /// What the cluster's backup location says of its name; `None` without one.
-    pub standing: Option<NameStanding>,
+    pub verdict: Option<NameVerdict>,
 }
 
 /// The restore that a closed keyspace is to have.
@@ -69,8 +68,8 @@ pub(super) fn await_keys(
     let is_ordered = source.is_some() || loads.awaits_order;
     // The name of a deleted or moved tenant has rules of its own.
     let is_named = present.is_none() && (observed.tenant.named.is_some() || observed.tenant.departure.is_some());
-    let start = match loads.standing.as_ref().filter(|_| !is_named) {
-        Some(standing) => homes::keyspace_start(layout, standing, is_ordered, present.is_some()),
+    let start = match loads.verdict.as_ref().filter(|_| !is_named) {
+        Some(verdict) => verdict.keyspace_start(is_ordered, present.is_some()),
         None => KeyspaceStart::AsDeclared,
     };
     for (step, _) in &mut plan.steps {
