@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use althing_admin::homes::{HomeReport, NameStanding};
 use althing_crds::{ClusterBackup, RaftCluster, names};
-use althing_plan::backup::homes::{self, LocationPlan, NameVerdict};
+use althing_plan::backup::homes::{self, LocationPlan, NameVerdict, location};
 use althing_plan::layout::Obstacle;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -49,10 +49,6 @@ pub(crate) struct AgentReports(Mutex<BTreeMap<String, AgentRecord>>);
 
 fn key(cluster: &RaftCluster) -> String {
     format!("{}/{}", namespace_of(cluster), cluster.name_any())
-}
-
-fn location(cluster: &RaftCluster) -> Option<&ClusterBackup> {
-    cluster.spec.backup.as_ref().filter(|backup| backup.records_homes())
 }
 
 impl AgentReports {

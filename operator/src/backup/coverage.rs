@@ -84,7 +84,7 @@ pub(super) fn keyspaces(layout: &ObservedMap, backups: &[RaftBackup]) -> Coverag
 
 /// The condition that says whether the cluster's files would find its tenants after a loss.
 pub(super) fn homes(cluster: Option<&RaftCluster>) -> CoverageCondition {
-    let cluster = cluster.filter(|cluster| cluster.spec.backup.is_some());
+    let cluster = cluster.filter(|cluster| althing_plan::backup::homes::location(cluster).is_some());
     let location = cluster.and_then(|cluster| cluster.status.as_ref()?.location.as_ref());
     let (status, reason, message) = match location.map(|location| &location.created_at) {
         Some(Some(_)) => (

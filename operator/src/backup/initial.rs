@@ -175,7 +175,7 @@ pub(crate) async fn restore_cluster(context: &Context, cluster: &RaftCluster, lo
     if !is_due(cluster, loading) {
         return await_end(context, cluster).await;
     }
-    let Obstacle { reason, message, stuck } = match &cluster.spec.restore_from {
+    let obstacle = match &cluster.spec.restore_from {
         _ if let Some(obstacle) = context.agents.order_obstacle(cluster, DEFAULT_KEYSPACE, cluster.meta()) => restoring(obstacle.message),
         Some(source) => {
             let wanted = RaftRestore::new(&cluster_restore_name(cluster), spec(source, cluster, DEFAULT_KEYSPACE));
@@ -185,11 +185,7 @@ pub(crate) async fn restore_cluster(context: &Context, cluster: &RaftCluster, lo
             "keyspace default refuses clients until a restore or an import has loaded it; if none runs, set spec.restoreFrom".to_owned(),
         ),
     };
-    Some(Held {
-        reason,
-        message,
-        passes: !stuck,
-    })
+    Some(obstacle.into())
 }
 
 /// The restores that are to fill keyspaces of this cluster, or have tried to. Tests and rollbacks are none.

@@ -23,6 +23,7 @@ use althing_crds::{
     BackupRunStatus, KeyspaceReplacement, RaftBackup, RaftBackupSchedule, RaftRestore, RestorableWindow, names,
 };
 use althing_plan::backup::run::{self, COMPLETE, FAILED, Finalizer, JobSeen, RunState, RunStep, Wanted, Work};
+use althing_plan::backup::time;
 use althing_plan::status::conditions;
 use althing_plan::{ConditionStatus, Reason};
 use k8s_openapi::api::batch::v1::Job;
@@ -616,7 +617,6 @@ fn status(
         let ids = written.keyspace_ids.iter().copied().map(i64::from);
         (ids.collect(), written.conflict.clone())
     };
-    let time = |seconds: Option<u64>| Timestamp::from_second(seconds?.cast_signed()).ok().map(Time);
     BackupRunStatus {
         observed_generation: generation,
         conditions: conditions(&old.conditions, &state.conditions(), generation, &now),

@@ -7,8 +7,7 @@ use althing_admin::KeyspaceStatus;
 use althing_admin::transfer::KeyspaceProgress;
 use althing_crds::{RaftBackup, RaftBackupSchedule, RestorableWindow};
 use althing_plan::backup::tenant::{DeclaredSchedule, SavedTenant};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use k8s_openapi::jiff::Timestamp;
+use althing_plan::backup::time;
 use kube::ResourceExt;
 use kube::core::DeserializeGuard;
 use parking_lot::Mutex;
@@ -35,7 +34,6 @@ pub(super) type Followers = BTreeMap<String, BTreeMap<u32, KeyspaceProgress>>;
 
 /// Judges one keyspace by all backups of its cluster. Pure.
 pub(super) fn judge(keyspace: &KeyspaceStatus, backups: &[RaftBackup], followers: &Followers) -> SavedTenant {
-    let time = |seconds: Option<u64>| Timestamp::from_second(seconds?.cast_signed()).ok().map(Time);
     let (mut starts, mut ends, mut failures) = (Vec::new(), Vec::new(), Vec::new());
     let (mut pruned, mut followed_from, mut took) = (None, Vec::new(), Duration::ZERO);
     let is_meant = |backup: &&RaftBackup| backup.spec.only_keyspace().is_none_or(|only| only == keyspace.name);

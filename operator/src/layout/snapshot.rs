@@ -201,13 +201,7 @@ impl ClusterSnapshot {
 /// The part of a cluster's state that its keyspaces depend on.
 pub(crate) fn cluster_seen(cluster: &RaftCluster) -> ClusterSeen {
     let location = cluster.status.as_ref().and_then(|status| status.location.as_ref());
-    let location = location.filter(|_| {
-        cluster
-            .spec
-            .backup
-            .as_ref()
-            .is_some_and(althing_crds::ClusterBackup::records_homes)
-    });
+    let location = location.filter(|_| althing_plan::backup::homes::location(cluster).is_some());
     let successor = location.and_then(|location| location.superseded_by.as_ref());
     ClusterSeen {
         bootstrapped: cluster.status.as_ref().is_some_and(|status| status.bootstrapped),

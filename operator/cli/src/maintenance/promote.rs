@@ -25,12 +25,7 @@ fn describe(home: &OtherHomeStatus) -> String {
 /// The order, and a line about each cluster that it replaces. Pure.
 fn order(cluster: &RaftCluster, named: &[String]) -> Result<(Promotion, Vec<String>), String> {
     let (name, status) = (cluster.name_any(), cluster.status.clone().unwrap_or_default());
-    if !cluster
-        .spec
-        .backup
-        .as_ref()
-        .is_some_and(|backup| backup.records_homes())
-    {
+    if althing_plan::backup::homes::location(cluster).is_none() {
         return Err(format!(
             "RaftCluster {name} has no bucket in spec.backup\n  name the one that the lost clusters have saved to"
         ));

@@ -2,16 +2,22 @@
 
 use althing_admin::homes::{HomeReport, NameStanding, OtherHome};
 use althing_crds::names::{ANNOTATION_RESTORE_INTO, DEFAULT_KEYSPACE};
-use althing_crds::{LocationStatus, OtherHomeStatus, RaftCluster};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
-use k8s_openapi::jiff::Timestamp;
+use althing_crds::{ClusterBackup, LocationStatus, OtherHomeStatus, RaftCluster};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
+use super::time;
 use crate::Reason;
 use crate::layout::Obstacle;
 use crate::model::Held;
 
 /// Names of keyspaces in one message.
 const NAMES_MAX: usize = 5;
+
+/// The cluster's `spec.backup`, if that records homes.
+#[must_use]
+pub fn location(cluster: &RaftCluster) -> Option<&ClusterBackup> {
+    cluster.spec.backup.as_ref().filter(|backup| backup.records_homes())
+}
 
 /// How a keyspace that does not serve goes on.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -179,18 +185,6 @@ pub struct LocationPlan {
     pub loading: Option<Held>,
 }
 
-fn held(Obstacle { reason, message, stuck }: Obstacle) -> Held {
-    Held {
-        reason,
-        message,
-        passes: !stuck,
-    }
-}
-
-fn time(seconds: Option<u64>) -> Option<Time> {
-    Timestamp::from_second(i64::try_from(seconds?).ok()?).ok().map(Time)
-}
-
 fn other_home(home: &OtherHome) -> OtherHomeStatus {
     OtherHomeStatus {
         cluster_id: home.cluster.clone(),
@@ -256,8 +250,11 @@ pub fn plan(
     };
     LocationPlan {
         status: Some(status),
-        held: superseded.or(unborn).or_else(|| conflict(&promote, report?)).map(held),
-        loading: loading.map(held),
+        held: superseded
+            .or(unborn)
+            .or_else(|| conflict(&promote, report?))
+            .map(Held::from),
+        loading: loading.map(Held::from),
     }
 }
 

@@ -28,3 +28,12 @@ fn conditions(states: [(ConditionStatus, Reason, &str); 3]) -> Vec<ConditionStat
         })
         .collect()
 }
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
+
+/// A time that a Job's program has reported, in seconds since 1970.
+#[must_use]
+pub fn time(seconds: Option<u64>) -> Option<Time> {
+    Timestamp::from_second(i64::try_from(seconds?).ok()?).ok().map(Time)
+}

@@ -65,6 +65,16 @@ pub struct ClusterSeen {
     pub stopped: Option<StopCause>,
 }
 
+impl From<Obstacle> for crate::model::Held {
+    fn from(Obstacle { reason, message, stuck }: Obstacle) -> Self {
+        Self {
+            reason,
+            message,
+            passes: !stuck,
+        }
+    }
+}
+
 /// Why no member of a cluster is to run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StopCause {
