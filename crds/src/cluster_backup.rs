@@ -51,27 +51,35 @@ pub struct ClusterBackup {
     /// Changes to the pods of the Jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_template: Option<JobPodTemplate>,
-    /// Makes this namespace the home of other clusters' tenants. `kubectl althing promote` writes it. It acts once, so it can stay.
+    /// Passes tenants from one namespace to another. `kubectl althing promote` writes it. It acts once, so it can stay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promotion: Option<Promotion>,
 }
 
-/// An order to replace clusters that have saved to the same location.
-#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[x_kube(validation = Rule::new("self.force")
-    .message("spec.backup.promotion gives up all writes that its sources have not saved, and stops these clusters; consent with force: true"))]
+/// An order to make a namespace the home of tenants that have been saved to the same location. Without force, the namespace that has
+/// them must declare the same order, and removing it from either one leaves the tenants where they are.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Promotion {
-    /// The ids of the clusters to replace, from status.location.otherHomes.
+    /// The ids of the clusters that lose their tenants, from status.location.otherHomes.
     #[schemars(
         length(min = 1, max = 256),
         inner(regex(pattern = "^[0-9a-f]{16}$"), length(max = 16))
     )]
     pub from: Vec<String>,
-    /// The status.clusterId of this cluster. Any other cluster ignores the order.
+    /// The status.clusterId of the cluster that has this order in the namespace that gets them.
     #[schemars(regex(pattern = "^[0-9a-f]{16}$"), length(max = 16))]
     pub to: String,
-    /// Consents to the loss of all writes that they have not saved.
+    /// The names of their keyspaces; if not given, all of them, and the right to create tenants.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 1000), inner(length(min = 1, max = 63)))]
+    pub keyspaces: Option<Vec<String>>,
+    /// Takes them without their homes, and consents to the loss of all writes that those have not saved.
+    #[serde(default)]
     pub force: bool,
+    /// Any text. An order that is repeated needs another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    pub id: Option<String>,
 }
 
 /// What the location of `spec.backup` records.
@@ -81,16 +89,19 @@ pub struct LocationStatus {
     /// When it got its first record. A recent time after a loss means that the folder is mistyped, or has expired.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub created_at: Option<Time>,
-    /// The id of the cluster that was promoted in place of this one.
+    /// Another namespace's planned promotion of this one's tenants. Copy it to spec.backup.promotion to consent.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub superseded_by: Option<String>,
+    pub request: Option<Promotion>,
+    /// Whether this cluster's planned promotion still has tenants to get.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_promoting: bool,
     /// The clusters outside of this namespace that have tenants there, or may create them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub other_homes: Vec<OtherHomeStatus>,
 }
 
-/// A cluster that a promotion can replace.
+/// A cluster whose tenants a promotion can take.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct OtherHomeStatus {

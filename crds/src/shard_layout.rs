@@ -38,6 +38,7 @@ pub const PORT_NEEDS_KEYSPACE: &str =
     printcolumn(name = "Reason", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].reason"),
     printcolumn(name = "Size", type_ = "string", json_path = ".status.size"),
     printcolumn(name = "Backup", type_ = "date", json_path = ".status.backup.restorable.until", description = "the age of the last saved state"),
+    printcolumn(name = "Lag", type_ = "integer", json_path = ".status.standbyLagSeconds", priority = 1, description = "seconds that a standby is behind at most"),
     printcolumn(name = "Min", type_ = "integer", json_path = ".spec.minShards", priority = 1),
     printcolumn(name = "Max", type_ = "integer", json_path = ".spec.maxShards", priority = 1),
     printcolumn(name = "Tenant", type_ = "string", json_path = ".status.tenantUID", priority = 1),

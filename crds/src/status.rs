@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::pod_template::{PodTemplate, any_object};
 
 /// Status of a `RaftCluster`. Written by the operator only. Its memory is `clusterId`, `bootstrapped`, `image`, `served`,
-/// `trial`, `lastValidSpec`, `rejectedImage`, `tenants` and `location.supersededBy`; the rest can be observed again.
+/// `trial`, `lastValidSpec`, `rejectedImage` and `tenants`; the rest can be observed again.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 #[schemars(transform = without_default_count)]
@@ -245,6 +245,9 @@ pub struct ShardLayoutStatus {
     /// The tenant's backups, if its cluster or an earlier one has any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<TenantBackup>,
+    /// Of a standby that is loaded: by how many seconds it is behind its tenant's home at most, in steps that double from 30.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby_lag_seconds: Option<i64>,
     /// The hours within which the quota is forecast to be used up.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub full_within_hours: Option<i64>,

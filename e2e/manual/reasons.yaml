@@ -117,8 +117,8 @@ sections:
       SharedLocation: Another cluster saves the same tenants to this storage, or is their home. Give the copy another folder.
       NoLocation: The cluster has no bucket in `spec.backup`. Move the schedule's storage there.
       LocationPending: A new cluster or tenant waits until the backup location has said that its name is free.
-      HomeElsewhere: The backup location has a tenant of this name, or belongs to another site. The message says how to get it.
-      Superseded: Another cluster was promoted in place of this one, so its members are stopped. Their volumes are kept.
+      HomeElsewhere: The tenant's home is another cluster, and this is its standby, or the location belongs to another site. The message says how to get it.
+      HandingOver: The tenant is closed, and the other site has not taken it over yet.
       BackupFailed FollowFailed TestFailed: The schedule's full backup, continuous backup or restore test failed.
   - title: KeyspaceMigration
     names:

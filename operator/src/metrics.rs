@@ -3,6 +3,7 @@
 mod backups_due;
 mod keyspaces;
 mod migrations;
+mod standbys;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use backups_due::BackupDueMetrics;
 pub(crate) use keyspaces::KeyspaceAvailability;
 use keyspaces::KeyspaceMetrics;
 use migrations::MigrationMetrics;
+use standbys::StandbyMetrics;
 
 /// Upper bounds in seconds: from a reconciliation without steps to one that waits for a commit.
 const BUCKETS: [f64; 8] = [0.005, 0.02, 0.05, 0.1, 0.5, 1.0, 2.5, 10.0];
@@ -116,6 +118,7 @@ pub(crate) struct Metrics {
     pub(crate) keyspaces: KeyspaceMetrics,
     pub(crate) backups_due: BackupDueMetrics,
     pub(crate) migrations: MigrationMetrics,
+    pub(crate) standbys: StandbyMetrics,
     conditions: Family<ConditionLabels, Gauge>,
     layout_conditions: Family<LayoutLabels, Gauge>,
     /// The series of each layout, by `namespace/layout`.
@@ -133,6 +136,19 @@ pub(crate) struct Metrics {
     steps: Arc<Mutex<BTreeSet<String>>>,
 }
 
+/// A standby is not ready for clients, which is as declared. Its lag has an alert of its own.
+fn exported(condition: &ConditionState, all: &[ConditionState]) -> ConditionStatus {
+    let is_degraded = all
+        .iter()
+        .any(|one| (one.kind, one.status) == (ConditionKind::Degraded, ConditionStatus::True));
+    let is_standby = (condition.kind, condition.reason) == (ConditionKind::Ready, althing_plan::Reason::HomeElsewhere);
+    if is_standby && !is_degraded {
+        ConditionStatus::True
+    } else {
+        condition.status
+    }
+}
+
 impl Metrics {
     /// Registers the metrics.
     pub(crate) fn new(registry: &mut Registry) -> Self {
@@ -141,7 +157,9 @@ impl Metrics {
         let migration_bytes = Family::<MigrationLabels, Gauge>::default();
         let migration_lag = Family::<MigrationLabels, Gauge>::default();
         let due_times = Family::<KeyspaceLabels, Gauge>::default();
+        let standby_times = Family::<KeyspaceLabels, Gauge>::default();
         let metrics = Self {
+            standbys: StandbyMetrics::new(standby_times.clone()),
             migrations: MigrationMetrics::new(migration_bytes.clone(), migration_lag.clone()),
             backups_due: BackupDueMetrics::new(due_times.clone()),
             reconciles: Family::default(),
@@ -178,12 +196,12 @@ impl Metrics {
         );
         registry.register(
             "althing_cluster_condition",
-            "1 for the status that the cluster's condition has, 0 for the others",
+            "1 for the status that the cluster's condition has, 0 for the others; a sound standby counts as Ready",
             metrics.conditions.clone(),
         );
         registry.register(
             "althing_layout_condition",
-            "1 for the status that the ShardLayout's condition has, 0 for the others",
+            "1 for the status that the ShardLayout's condition has, 0 for the others; a sound standby counts as Ready",
             metrics.layout_conditions.clone(),
         );
         registry.register(
@@ -198,7 +216,7 @@ impl Metrics {
         );
         registry.register(
             "althing_keyspace_available",
-            "Whether a keyspace serves its clients; 0 if its layout has no cluster; absent if unknown, while it is being created, migrated from etcd, or loaded without a layout",
+            "Whether a keyspace serves its clients; 0 if its layout has no cluster; absent if unknown, for a standby, and while it is being created, migrated from etcd, or loaded without a layout",
             keyspace_available,
         );
         registry.register(
@@ -210,6 +228,11 @@ impl Metrics {
             "althing_keyspace_backup_due_timestamp_seconds",
             "The time of a declared tenant's last saved state, plus the interval of its schedule; absent if it is to have no backups",
             due_times,
+        );
+        registry.register(
+            "althing_keyspace_standby_timestamp_seconds",
+            "The time up to which a standby has its tenant's writes; 0 until it is loaded",
+            standby_times,
         );
         registry.register(
             "althing_cluster_members_spare",
@@ -274,7 +297,7 @@ impl Metrics {
             for status in ConditionStatus::ALL {
                 let labels = condition_labels(namespace, name, kind, status);
                 if let Some(condition) = condition {
-                    let holds = i64::from(condition.status == status);
+                    let holds = i64::from(exported(condition, conditions) == status);
                     self.conditions.get_or_create(&labels).set(holds);
                 } else {
                     // The members have gone over to plain text, so no certificate of theirs can end.
@@ -298,7 +321,7 @@ impl Metrics {
                 };
                 self.layout_conditions
                     .get_or_create(&labels)
-                    .set(i64::from(condition.status == status));
+                    .set(i64::from(exported(condition, conditions) == status));
                 series.push(labels);
             }
         }
@@ -416,6 +439,7 @@ impl Metrics {
             }
         }
         self.remove_schedule(namespace, name, "");
+        self.standbys.set(namespace, name, None);
         self.keyspaces
             .set_available(namespace, name, &KeyspaceAvailability::Each(BTreeMap::new()));
         let labels = cluster_labels(namespace, name);
@@ -497,6 +521,8 @@ mod tests {
         let keyspaces = KeyspaceAvailability::Each([("blue".to_owned(), true)].into());
         metrics.keyspaces.set_available("shop", "orders", &keyspaces);
         metrics.backups_due.set("shop", "blue", Some(("orders", "blue", 60)));
+        let report = serde_json::from_value(json!({"standbys": {"blue": {"currentAt": 60}}})).ok();
+        metrics.standbys.set("shop", "orders", report.as_ref());
         let moving =
             serde_json::from_value(json!({"phase": "Following", "targetCluster": "orders", "lagRevisions": 2})).ok();
         metrics.migrations.set("shop", "blue", moving.as_ref());

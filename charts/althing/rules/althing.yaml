@@ -332,6 +332,17 @@ groups:
           description: "A test restore has failed, and so did the next ones. It may be the test, and it may be the backups: the condition Degraded of the RaftBackupSchedule says what has failed."
           runbook_url: RUNBOOKS/AlthingRestoreTestFailing.md
           dashboard_url: "GRAFANA/d/althing-operator?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}"
+      # A standby that has not been loaded yet has the time 0.
+      - alert: AlthingStandbyBehind
+        expr: |
+          time() - max by (namespace, althing_cluster, keyspace) (label_join(althing_keyspace_standby_timestamp_seconds unless on (job, instance) althing:silent, "althing_cluster", "", "name")) > 300
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby {{ $labels.keyspace }} of {{ $labels.namespace }}/{{ $labels.althing_cluster }} is behind its home"
+          description: "What it has loaded is over five minutes old. Either its home has stopped saving, or it cannot load. Its ShardLayout says which."
+          runbook_url: RUNBOOKS/AlthingStandbyBehind.md
+          dashboard_url: "GRAFANA/d/althing-keyspaces?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-keyspace={{ $labels.keyspace }}"
   - name: althing-operator
     rules:
       # The chart's template inserts the release's namespace and service, so that another release does not hide a dead

@@ -583,6 +583,24 @@ tests:
               description: "Its backup has been overdue for half an hour. What has changed since its last saved state would be lost with the cluster."
               runbook_url: RUNBOOKS/AlthingBackupOverdue.md
               dashboard_url: GRAFANA/d/althing-keyspaces?var-namespace=n&var-cluster=d&var-keyspace=moved
+  - name: a standby that stops following is reported; one that follows, loads for ten minutes or is promoted is not
+    interval: 1m
+    input_series:
+      - {series: 'althing_keyspace_standby_timestamp_seconds{namespace="n",name="c",keyspace="following"}', values: '0+60x60'}
+      - {series: 'althing_keyspace_standby_timestamp_seconds{namespace="n",name="c",keyspace="loading"}', values: '0x9 600+60x50'}
+      - {series: 'althing_keyspace_standby_timestamp_seconds{namespace="n",name="c",keyspace="stopped"}', values: '0+60x10 600x50'}
+      - {series: 'althing_keyspace_standby_timestamp_seconds{namespace="n",name="c",keyspace="promoted"}', values: '0+60x10 600x10 stale'}
+    alert_rule_test:
+      - {eval_time: 29m, alertname: AlthingStandbyBehind, exp_alerts: []}
+      - eval_time: 32m
+        alertname: AlthingStandbyBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n, althing_cluster: c, keyspace: stopped}
+            exp_annotations:
+              summary: "The standby stopped of n/c is behind its home"
+              description: "What it has loaded is over five minutes old. Either its home has stopped saving, or it cannot load. Its ShardLayout says which."
+              runbook_url: RUNBOOKS/AlthingStandbyBehind.md
+              dashboard_url: GRAFANA/d/althing-keyspaces?var-namespace=n&var-cluster=c&var-keyspace=stopped
   - name: backups that go on failing are reported, and tests of backups by an alert of their own
     interval: 1m
     input_series:
@@ -808,6 +826,7 @@ tests:
       - {eval_time: 25m, alertname: AlthingBackupOverdue, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingBackupFailing, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingRestoreTestFailing, exp_alerts: []}
+      - {eval_time: 25m, alertname: AlthingStandbyBehind, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingOperatorNotLeading, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingClusterNotReady, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingCertificatesEnd, exp_alerts: []}
@@ -838,6 +857,7 @@ tests:
       - {eval_time: 60m, alertname: AlthingBackupOverdue, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingBackupFailing, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingRestoreTestFailing, exp_alerts: []}
+      - {eval_time: 60m, alertname: AlthingStandbyBehind, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingOperatorNotLeading, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingClusterNotReady, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingCertificatesEnd, exp_alerts: []}

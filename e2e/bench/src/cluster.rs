@@ -8,6 +8,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use althing_admin::ShardList;
+use althing_admin::load::BOOTSTRAP_LOADING_PATH;
+use althing_admin::tenants::{LIST_PATH, TenantList};
 use althing_harness::background::bound;
 use althing_harness::binaries::Binaries;
 use althing_harness::command::{run, wait_until};
@@ -84,6 +86,8 @@ impl Programs {
 
 /// Running members. They are killed on drop, and when this process's main thread ends.
 pub(super) struct Cluster {
+    /// The cluster id of our members.
+    pub(super) id: &'static str,
     members: althing_launcher::Cluster,
     /// The folder of each one's data.
     data: Vec<PathBuf>,
@@ -99,10 +103,28 @@ impl Cluster {
 
     /// The same with so many members.
     pub(super) fn start_members(system: System, members: usize, programs: &Programs, folder: &Path) -> Result<Self> {
+        let cluster = Self::launch(system, members, programs, folder)?;
+        if system == System::Althing {
+            cluster.check(cluster.admin().form(cluster.id))?;
+        }
+        cluster.wait_until_served(programs, &cluster.endpoints())?;
+        Ok(cluster)
+    }
+
+    /// Starts a cluster of ours whose `default` waits for a load.
+    pub(super) fn start_closed(id: &'static str, programs: &Programs, folder: &Path) -> Result<Self> {
+        let mut cluster = Self::launch(System::Althing, MEMBERS, programs, folder)?;
+        cluster.id = id;
+        cluster.check(cluster.admin().form_by(BOOTSTRAP_LOADING_PATH, id))?;
+        Ok(cluster)
+    }
+
+    fn launch(system: System, members: usize, programs: &Programs, folder: &Path) -> Result<Self> {
         let folder = folder.join(system.name().to_lowercase());
         fs::create_dir_all(&folder).map_err(Error::io("create", &folder))?;
         let addresses: Vec<Addresses> = (0..members).map(host).map(member_addresses).collect::<Result<_>>()?;
         let mut cluster = Self {
+            id: CLUSTER,
             members: Default::default(),
             data: Vec::new(),
             tls: programs.tls.clone(),
@@ -138,10 +160,6 @@ impl Cluster {
                 .put(at, started.map_err(Error::io("start the program of", &log))?);
             cluster.data.push(data);
         }
-        if system == System::Althing {
-            cluster.check(cluster.admin().form(CLUSTER))?;
-        }
-        cluster.wait_until_served(programs, &cluster.endpoints())?;
         Ok(cluster)
     }
 
@@ -160,6 +178,19 @@ impl Cluster {
     pub(super) fn client_tls(&self) -> Vec<String> {
         let tls = self.tls.as_ref();
         tls.map_or_else(Vec::new, |tls| tls.arguments(["cert", "key", "cacert"]))
+    }
+
+    /// What `althing` needs to save and load all keyspaces.
+    pub(super) fn cli_flags(&self) -> Vec<String> {
+        let endpoints = self.endpoints().into_iter();
+        let endpoints = endpoints.map(|address| format!("--endpoint={}://{address}", self.scheme()));
+        let admin = format!("--admin={}", self.admin_urls().join(","));
+        endpoints.chain([admin]).chain(self.client_tls()).collect()
+    }
+
+    pub(super) fn tenants(&self) -> Result<TenantList> {
+        let list = self.check(self.admin().get(0, LIST_PATH))?;
+        serde_json::from_value(list).map_err(|error| self.blame(error))
     }
 
     /// How the members' URLs begin.

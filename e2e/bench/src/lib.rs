@@ -37,6 +37,7 @@ pub mod kubernetes;
 pub mod large;
 pub mod leases;
 pub mod load;
+mod location;
 pub mod operator;
 mod picture;
 pub mod plan;

@@ -147,7 +147,7 @@ async fn a_promotion_from_a_released_location_follows_a_move_that_the_lost_sourc
             let closed = json!({"shards": 1, "loading": true});
             cluster.call_leader("PUT", &format!("/v1/keyspaces/{name}"), &closed);
         }
-        let flags = "--cluster-id=00000000000000c3 --cluster-name=cp --cluster-namespace=shop --object=o --promoted-from=00000000000000c1 --status-port=0";
+        let flags = r#"--cluster-id=00000000000000c3 --cluster-name=cp --cluster-namespace=shop --object=o --status-port=0 --promotion={"from":["00000000000000c1"],"to":"00000000000000c3","force":true}"#;
         let mut agent = cli(&Build::Current, "agent", &location, &cluster);
         let _agent = Running(agent.args(flags.split(' ')).spawn().unwrap());
         for (name, home) in [(MOVED, &record.target), (DELETED, &record.source)] {

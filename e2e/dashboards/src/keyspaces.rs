@@ -192,7 +192,16 @@ fn usage() -> Row {
         )
         .if_empty("No backup is overdue")
         .runbook("AlthingBackupOverdue")
-        .sized(24, 8),
+        .sized(12, 8),
+        highest(
+            "Lag of standbys",
+            Unit::Seconds,
+            "The age of the state that a standby has loaded. A forced promotion first loads what the location has beyond it.",
+            r#"time() - max by (keyspace) (althing_keyspace_standby_timestamp_seconds{DECLARED,keyspace=~"$keyspace"} > 0)"#,
+        )
+        .if_empty("No tenant follows another site")
+        .runbook("AlthingStandbyBehind")
+        .sized(12, 8),
     ];
     open("Usage", graphs.map(Panel::lines_open_keyspace).into())
 }

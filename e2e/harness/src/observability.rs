@@ -127,6 +127,7 @@ pub const OPERATOR_METRICS: &[Metric] = &[
     ("althing_keyspace_available", Kind::Gauge),
     ("althing_keyspace_backup_timestamp_seconds", Kind::Gauge),
     ("althing_keyspace_backup_due_timestamp_seconds", Kind::Gauge),
+    ("althing_keyspace_standby_timestamp_seconds", Kind::Gauge),
     ("althing_cluster_paused", Kind::Gauge),
     ("althing_operator_steps", Kind::Counter),
     ("althing_operator_steps_refused", Kind::Counter),
@@ -245,11 +246,12 @@ fn lacks_migration(prometheus: &Prometheus, expr: &str) -> bool {
             .is_ok_and(|samples| samples.is_empty())
 }
 
-/// Only a Prometheus that scrapes has `up`, and only a tenant whose cluster has a schedule is due for a backup.
+/// Only a Prometheus that scrapes has `up`, only a tenant whose cluster has a schedule is due for a backup, and few are standbys.
 fn is_expected(prometheus: &Prometheus, name: &str) -> bool {
     (name != "up" || !prometheus.targets().is_ok_and(|targets| targets.is_empty()))
         && !lacks_migration(prometheus, name)
         && name != "althing_keyspace_backup_due_timestamp_seconds"
+        && name != "althing_keyspace_standby_timestamp_seconds"
 }
 
 /// Whether Prometheus has series for each selector of a query. An answer alone does not show that: `or vector(0)` also hides a

@@ -94,9 +94,14 @@ impl ClusterAdmin {
 
     /// Makes a cluster of this id of all members, which run and are empty, and waits until they serve.
     pub fn form(&self, id: &str) -> Result<(), String> {
+        self.form_by("/v1/bootstrap", id)
+    }
+
+    /// The same, with another path for the bootstrap.
+    pub fn form_by(&self, path: &str, id: &str) -> Result<(), String> {
         let request = json!({"clusterId": id});
         wait("the bootstrap", LIMIT, || {
-            self.call_json(0, "POST", "/v1/bootstrap", &request)
+            self.call_json(0, "POST", path, &request)
         })?;
         self.wait_until_ready(0)?;
         (1..self.ports.len()).try_for_each(|member| self.join(member))

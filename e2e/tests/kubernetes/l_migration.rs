@@ -59,6 +59,12 @@ impl Apiserver {
         Scrape::parse(&self.get("/metrics")).sum("apiserver_watch_cache_initializations_total")
     }
 
+    /// The version of each object that [`Self::writes_during`] has created.
+    pub(crate) fn written(&self) -> BTreeMap<String, Value> {
+        let listed: Value = serde_json::from_str(&self.get(WRITTEN)).unwrap();
+        listed["items"].as_array().unwrap().iter().map(version).collect()
+    }
+
     /// Creates objects at a fixed rate during a change. Returns when each was acknowledged, with its name and version, or its error.
     pub(crate) fn writes_during(
         &self,
@@ -264,8 +270,7 @@ fn a_kube_apiserver_with_200_mib_moves_after_a_rotation_and_returns_without_a_re
 
     let stored = moved_backups::read(&first, "t0", WRITTEN_KEYS).keys;
     let revisions = Vec::from_iter(stored.iter().map(|key| json!(key["mod_revision"].to_string())));
-    let listed: Value = serde_json::from_str(&apiserver.get(WRITTEN)).unwrap();
-    let cached = BTreeMap::from_iter(listed["items"].as_array().unwrap().iter().map(version));
+    let cached = apiserver.written();
     let written = BTreeMap::from_iter(acknowledged.iter().map(|(name, (at, _))| (name.clone(), *at)));
     acknowledged.retain(|name, (_, version)| cached.get(name) != Some(version) || !revisions.contains(version));
     assert!(acknowledged.is_empty(), "lost: {acknowledged:?}");

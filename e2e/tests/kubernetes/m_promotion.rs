@@ -1,5 +1,6 @@
 //! The same files serve on the first day, after a total loss, and at a second site, as docs/operate/kubernetes-backup.md says.
 
+use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::Instant;
 
@@ -10,6 +11,8 @@ use serde_json::{Value, json};
 
 use crate::fixtures::{CHANGE_LIMIT, Cluster, VERSION, cli, condition_of, insist, install_operator, kubectl, testbed};
 use crate::l_hosted::ENTRIES;
+use crate::l_migration::Apiserver;
+use crate::l_orderly_stop::start_apiserver;
 use crate::l_tenants::{address, client, layout};
 use crate::m_lost_data::{Keyspace, write};
 use crate::m_whole_cluster::{apply, object, s3_secret, wait_saved};
@@ -56,6 +59,16 @@ fn wait_reason(cluster: &Cluster<'_>, object: &str, reason: &str) {
         let ready = condition_of(found, "Ready");
         let has_it = ready.as_ref().is_some_and(|(_, its, _)| its == reason);
         has_it.then_some(()).ok_or(format!("{ready:?}"))
+    });
+}
+
+fn wait_standby(cluster: &Cluster<'_>, layout: &str) {
+    cluster.wait_object(&format!("shardlayout/{layout}"), "follows its home", |found| {
+        let is_standby = condition_of(found, "Ready").is_some_and(|(_, reason, _)| reason == "HomeElsewhere");
+        let is_loaded = found["status"]["standbyLagSeconds"].is_number();
+        (is_standby && is_loaded)
+            .then_some(())
+            .ok_or(found["status"].to_string())
     });
 }
 
@@ -129,7 +142,7 @@ impl<'a> Site<'a> {
         }
         let preview = promote(&self.cp, &[]).unwrap_err().to_string();
         assert!(preview.contains("nothing was changed"), "{preview}");
-        assert_eq!(self.cp.status()["status"]["bootstrapped"], false);
+        assert!(self.cp.status()["spec"]["backup"]["promotion"].is_null());
         println!("{}", promote(&self.cp, &["--force"]).unwrap());
         let ordered = Instant::now();
         self.wait_ready();
@@ -178,14 +191,61 @@ fn the_same_files_and_one_order_bring_back_moved_tenants_and_stop_a_former_home(
     second.apply_files(&s3, MOVED / 2);
     second.recover(&saved, &uids);
     for cluster in [&site.cp, &site.next] {
-        cluster.wait_condition("Available", "False", "Superseded", CHANGE_LIMIT);
+        cluster.wait_condition("Ready", "False", "HomeElsewhere", CHANGE_LIMIT);
     }
-    wait_reason(&site.cp, "shardlayout/t0", "Superseded");
+    for name in names() {
+        wait_standby(&site.cp, &name);
+    }
     second.write(&s3, "promoted");
     apply(&second.cp, [layout(&second.next, "new")]);
     second.cp.wait_layout("new", 1);
     site.destroy();
     second.destroy();
+}
+
+#[test]
+#[ignore = "needs the bed: cargo xtask e2e"]
+fn a_kube_apiserver_is_promoted_to_a_second_site_and_back_and_loses_no_write() {
+    let testbed = testbed();
+    install_operator(&testbed, &[]);
+    let s3 = testbed.s3_server().unwrap();
+    let [east, west] = ["east", "west"].map(|site| Site::new(&testbed, site).cp);
+    let apply_files = |site: &Cluster<'_>| {
+        let own = [declaration(site, &storage(&s3)), layout(site, "t0")];
+        apply(site, namespace(site, &s3).into_iter().chain(own));
+    };
+    apply_files(&east);
+    east.wait_layout("t0", 1);
+    apply_files(&west);
+    let mut apiserver = Apiserver {
+        url: start_apiserver(&east),
+    };
+    let (tenant, mut acknowledged) = (uid(&east, "t0"), BTreeMap::new());
+    for (home, standby) in [(&east, &west), (&west, &east)] {
+        wait_standby(standby, "t0");
+        apiserver.lists();
+        let writes = apiserver.writes_during(|| {
+            println!("{}", promote(standby, &["--planned"]).unwrap());
+            println!("{}", insist("the home consents", || promote(home, &["--consent"])));
+            let consented = Instant::now();
+            wait_reason(standby, "shardlayout/t0", "AsDeclared");
+            println!("the standby serves {:.1?} after the consent", consented.elapsed());
+            home.kubectl(&["delete", "pod,service", "apiserver"]);
+        });
+        let count = acknowledged.len();
+        acknowledged.extend(writes.into_iter().flatten().map(|(_, version)| version));
+        assert!(acknowledged.len() > count, "no write was acknowledged");
+        apiserver.url = start_apiserver(standby);
+        let found = apiserver.written();
+        let lost = acknowledged
+            .iter()
+            .filter(|(name, version)| found.get(*name) != Some(version));
+        assert_eq!(Vec::from_iter(lost), [], "of {} writes", acknowledged.len());
+        assert_eq!(uid(standby, "t0"), tenant);
+    }
+    wait_standby(&west, "t0");
+    println!("{} writes were acknowledged", acknowledged.len());
+    kubectl(&testbed, &["delete", "namespace", "east", "west", "--timeout=240s"]);
 }
 
 #[test]

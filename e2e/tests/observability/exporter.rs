@@ -97,7 +97,7 @@ fn page(id: usize, metrics: &[Metric], scrape: u64) -> String {
                 vec![(format!("{CLUSTER},keyspace=\"default\""), None)]
             }
             // Far in the future.
-            "althing_keyspace_backup_due_timestamp_seconds" => {
+            "althing_keyspace_backup_due_timestamp_seconds" | "althing_keyspace_standby_timestamp_seconds" => {
                 vec![(format!("{CLUSTER},keyspace=\"default\""), Some(4_000_000_000))]
             }
             "althing_migration_copied_bytes" | "althing_migration_lag_revisions" => {

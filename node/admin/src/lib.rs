@@ -9,6 +9,7 @@ pub mod activity;
 pub mod address;
 #[cfg(feature = "client")]
 pub mod client;
+pub mod closure;
 pub mod conditions;
 pub mod disruption;
 pub mod dns;

@@ -8,6 +8,8 @@
 //! 5. `POST` [`SWAP_PATH`] closes that keyspace, and puts the hidden one in its place, with its present settings. It keeps
 //!    that keyspace's users in a rollback, and wherever authentication would otherwise end.
 //!
+//! A standby is a load that lasts: it follows the backups of another cluster's tenant, and keeps its position by [`CHECKPOINT_PATH`].
+//!
 //! These paths are served by the leader of the meta group. Each call may be repeated, and all but a page respond with the
 //! [`StagedLoad`]. `NotFound` means that the load was cancelled or has expired. `Invalid` is final, as for keys that do not fit.
 
@@ -22,6 +24,8 @@ pub const LOADS_PATH: &str = "/v1/loads";
 pub const LOAD_PATH: &str = "/v1/loads/{id}";
 /// `POST`: a [`CompactRequest`].
 pub const COMPACT_PATH: &str = "/v1/loads/{id}/compact";
+/// `POST`: a [`LoadCheckpoint`]. The response is the newest one that the load has.
+pub const CHECKPOINT_PATH: &str = "/v1/loads/{id}/checkpoint";
 /// `POST`: an [`EndRequest`].
 pub const END_PATH: &str = "/v1/loads/{id}/end";
 /// `POST`: the body is the last key of the page before, or empty. The response is a `LoadBatch` with the next keys; an empty one is the end.
@@ -67,6 +71,27 @@ pub struct StageRequest {
     /// [is protected](crate::load::UsersAnswer::is_protected).
     #[serde(default)]
     pub needs_login: bool,
+    /// The [state id](crate::tenants::state_id) of the keyspace whose backups it follows. Such a load needs a closed keyspace and no
+    /// renewals, and gives way to any other.
+    #[serde(default)]
+    pub standby_of: Option<String>,
+}
+
+/// A load that follows the backups of another keyspace, and has not ended.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct StandbyLoad {
+    /// [`StagedLoad::id`].
+    pub id: u32,
+    /// [`StageRequest::standby_of`].
+    pub source: String,
+}
+
+/// Drops the history of a standby, and its leases without keys.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LoadCheckpoint {
+    /// All changes up to this revision are loaded; 0: none is known to be.
+    pub revision: i64,
 }
 
 /// A load.

@@ -3,8 +3,11 @@
 //! A tenant keeps its UID when a [load](crate::staging) gives it another keyspace id. Changes go to the leader of the meta group,
 //! and each may be repeated.
 
+use crate::closure::Closure;
 use crate::migration::Departure;
+use crate::staging::StandbyLoad;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// `GET`: the [`TenantList`], with every change that was acknowledged before. Any member that reaches a quorum responds.
@@ -65,6 +68,9 @@ pub struct TenantList {
     /// Purged tenants that the members are erasing from their files, and up to 1,000 that were erased in the last seven days.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub purged: Vec<PurgedTenant>,
+    /// By the names of their keyspaces.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub standbys: BTreeMap<String, StandbyLoad>,
 }
 
 /// A tenant that is gone for good.
@@ -136,6 +142,9 @@ pub struct TenantInfo {
     /// Whether it is deleted, but a shard has not confirmed that. Holders that are cut off may still serve it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub closing: bool,
+    /// Present if it is closed with its keys, or about to be, because its home passes to another site.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub closure: Option<Closure>,
 }
 
 /// Whether a tenant serves, by the shard map.

@@ -129,6 +129,15 @@ pub fn plan_with_keys<'a>(backups: &'a [Manifest], point: Point, keys: &[Key]) -
     Ok(plan)
 }
 
+/// The segments that follow a revision without a gap, among the backups of one cluster, and how far they lead.
+pub(crate) fn continuation<'a>(
+    backups: impl IntoIterator<Item = &'a Manifest>,
+    after: Revision,
+) -> (Vec<&'a Manifest>, Revision) {
+    let (segments, reached) = histories(backups).pop().unwrap_or_default().follow(after.0, i64::MAX);
+    (segments, Revision(reached))
+}
+
 /// Refuses to take a revision for the newest one if its cluster has backups beyond a gap. Only a restore asks: a writer
 /// goes on from the beginning of the gap, and so closes it.
 ///
@@ -204,7 +213,7 @@ pub(crate) fn order(backup: &Manifest) -> (Revision, u64, Option<&str>, bool) {
 
 /// Finds the users that were saved last before a point. They may have been saved several times at one revision, and then the
 /// time decides.
-fn users<'a>(
+pub(crate) fn users<'a>(
     backups: impl IntoIterator<Item = &'a Manifest>,
     plan: &RestorePlan<'a>,
     point: Point,

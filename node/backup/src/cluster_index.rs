@@ -148,6 +148,12 @@ impl ClusterIndex {
         recorded.or_else(|| Some(state_id(&self.cluster, self.keyspaces.get(name)?.id)))
     }
 
+    /// Who has been given a tenant's credentials, if it has that.
+    #[must_use]
+    pub fn recipients(&self, uid: &str) -> Option<Vec<String>> {
+        self.keyspace_of(uid)?.layout.access.clone()?.recipients
+    }
+
     pub(crate) fn keyspace_of(&self, uid: &str) -> Option<&IndexedKeyspace> {
         let recorded = self.tenants.iter().find(|(_, own)| *own == uid);
         self.keyspaces.get(recorded?.0)

@@ -15,7 +15,9 @@ pub use pace::HeartbeatPace;
 use crate::BackupError;
 use crate::catalog::{Point, date, plan_restore, saved_by};
 use crate::format::sha256;
+use crate::homes::{HomeRecords, HomeTable};
 use crate::manifest::{BACKUP_FORMAT, Manifest, Mark, Writer};
+use crate::owners::name_of;
 use crate::storage::Storage;
 use crate::work::backup::new_id;
 use serde::{Deserialize, Serialize};
@@ -80,7 +82,7 @@ struct Series {
 }
 
 fn scope(name: Option<&str>) -> String {
-    name.map_or(ALL, crate::owners::name_of).replace('/', "_")
+    name.map_or(ALL, name_of).replace('/', "_")
 }
 
 /// What the names of a writer's heartbeats have between their time and their id.
@@ -225,16 +227,18 @@ impl<'a> HeartbeatWriter<'a> {
         let periods = periods.map(|(id, keyspace)| (&keyspace.name, (own.since(*id), keyspace.saved.time)));
         let periods = BTreeMap::from_iter(periods);
         // One cluster after the other has saved a tenant that has moved.
-        let overlaps = |other: &Heartbeat| {
+        let overlaps = |other: &Heartbeat, homes: &HomeTable| {
             other.keyspaces.iter().any(|(id, keyspace)| {
                 let period = periods.get(&keyspace.name);
+                let period = period.filter(|_| !homes.has_lost(&other.cluster, name_of(&keyspace.name)));
                 period.is_some_and(|(since, until)| keyspace.saved.time > *since && *until > other.since(*id))
             })
         };
         for series in Series::list_all(self.storage, is_relevant).await? {
             if let Some(other) = series.newest(self.storage).await?
                 && other.alive_until > own.time
-                && overlaps(&other)
+                && overlaps(&other, &HomeTable::default())
+                && overlaps(&other, HomeRecords::new(self.storage).read().await?)
             {
                 return Ok(Some(format!(
                     "cluster {} writes to this location too, last at {}; this is cluster {}. Both keep their backups, and a restore \
@@ -291,6 +295,15 @@ pub async fn resolve(storage: &Storage, backups: &[Manifest], point: Point) -> R
         }
     }
     Ok(point)
+}
+
+/// How far a cluster's keyspaces are saved by its last heartbeat, by their ids.
+///
+/// # Errors
+/// If the storage refuses.
+pub async fn newest(storage: &Storage, cluster: &str) -> Result<BTreeMap<u32, SavedKeyspace>, BackupError> {
+    let newest = Series::list(storage, cluster, ALL).await?.newest(storage).await?;
+    Ok(newest.map(|heartbeat| heartbeat.keyspaces).unwrap_or_default())
 }
 
 /// From when a cluster's backups count as stopped, unless it writes again.

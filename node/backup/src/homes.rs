@@ -4,13 +4,17 @@
 //! to one version, one fails. Nobody trusts its own write: it reads the newest version again, and changes that if it still lacks something.
 //! That also settles a lost response, and a write into the place of a version that was deleted.
 
+mod promotion;
+mod standing;
 mod table;
 
-pub use table::{HomeTable, LocationContents, OwnCluster};
+pub use standing::HomeDuty;
+pub use table::{ClusterView, HomeTable, LocationContents, OwnCluster, StandbyState};
 
 use self::table::{FORMAT, HomeState};
 use crate::cluster_index::ClusterIndex;
 use crate::heartbeats::ConfirmedTimes;
+use crate::history::DEFAULT_KEYSPACE;
 use crate::manifest::decode_json;
 use crate::owners::{Folder, Owner, name_of};
 use crate::storage::Storage;
@@ -44,6 +48,8 @@ pub struct NewestBackups {
     pub cluster: String,
     /// The tenant's UID there. `default` has another in each cluster.
     pub uid: String,
+    /// Where they are.
+    pub folder: String,
 }
 
 /// One cluster's access to the table.
@@ -73,26 +79,43 @@ impl<'a> HomeRecords<'a> {
         &self.table
     }
 
-    async fn read(&mut self) -> Result<(), BackupError> {
+    /// Reads the newest version, and writes nothing.
+    ///
+    /// # Errors
+    /// If the storage refuses, or has a table that cannot be read.
+    pub async fn read(&mut self) -> Result<&HomeTable, BackupError> {
         let versions = versions(self.storage).await?;
         match versions.last() {
             None => self.table = HomeTable::default(),
             Some(newest) if Some(newest) == self.versions.last() => {}
             Some(newest) => {
                 let path = path(*newest);
-                let json = self.storage.read(&path).await?;
-                if !self.is_probed && self.storage.create(&path, json.clone()).await? {
-                    return Err(BackupError::Storage {
-                        object: path,
-                        why: "the storage ignores conditional writes, so it cannot keep two clusters from serving one tenant; use it \
-                              for a RaftBackupSchedule, and another for spec.backup"
-                            .to_owned(),
-                    });
-                }
-                (self.table, self.is_probed) = (decode_json(&path, &json, FORMAT)?, true);
+                self.table = decode_json::<HomeTable>(&path, &self.storage.read(&path).await?, FORMAT)?.migrated();
             }
         }
         self.versions = versions;
+        Ok(&self.table)
+    }
+
+    /// Tries once to create the version that was read.
+    async fn probe(&mut self) -> Result<(), BackupError> {
+        let Some(path) = self
+            .versions
+            .last()
+            .filter(|_| !self.is_probed)
+            .map(|newest| path(*newest))
+        else {
+            return Ok(());
+        };
+        if self.storage.create(&path, self.storage.read(&path).await?).await? {
+            return Err(BackupError::Storage {
+                object: path,
+                why: "the storage ignores conditional writes, so it cannot keep two clusters from serving one tenant; use it for a \
+                      RaftBackupSchedule, and another for spec.backup"
+                    .to_owned(),
+            });
+        }
+        self.is_probed = true;
         Ok(())
     }
 
@@ -103,7 +126,8 @@ impl<'a> HomeRecords<'a> {
         if !table.has_name_creator() {
             indexes = ClusterIndex::read_current(storage).await?;
         }
-        for cluster in own.promoted_from.iter().filter(|cluster| !table.knows(cluster)) {
+        let sources = own.order.iter().flat_map(|order| &order.from);
+        for cluster in sources.filter(|cluster| !table.knows(cluster)) {
             let newest = ClusterIndex::read_of(storage, Some(cluster), u64::MAX).await?;
             indexes.extend(newest.map(|(_, index)| index));
         }
@@ -113,7 +137,8 @@ impl<'a> HomeRecords<'a> {
         };
         let folders = storage.keyspaces().await?;
         let mut is_default_saved = table.has_default(own);
-        if list.is_some() && !is_default_saved {
+        let default = list.and_then(|list| list.named(DEFAULT_KEYSPACE));
+        if default.is_some_and(table::is_live) && !is_default_saved {
             let default = Folder::of_default(storage, &own.id).await?;
             is_default_saved = default.since(&own.id).is_some();
         }
@@ -128,23 +153,22 @@ impl<'a> HomeRecords<'a> {
     ///
     /// # Errors
     /// If the storage refuses, ignores conditional writes, or has a table that cannot be read.
-    pub async fn update(
-        &mut self,
-        own: &OwnCluster,
-        list: Option<&TenantList>,
-        now: u64,
-    ) -> Result<LocationContents, BackupError> {
+    pub async fn update(&mut self, view: &ClusterView<'_>) -> Result<LocationContents, BackupError> {
+        let ClusterView { own, list, now, .. } = *view;
         for _ in 0..WRITES_MAX {
             self.read().await?;
+            self.probe().await?;
             let contents = self.contents(own, list).await?;
-            let mut next = self.table.updated(own, list, &contents);
+            let mut next = self.table.updated(view, &contents);
             // So that a bucket's expiry rule leaves one.
-            let is_old = next.knows(&own.id) && next.written_at.abs_diff(now) >= RENEWAL_SECONDS;
+            let is_old = next.written_at.abs_diff(now) >= RENEWAL_SECONDS;
             if next == self.table && !is_old {
                 return Ok(contents);
             }
             (next.written_at, next.created_at) = (now, next.created_at.or(Some(now)));
-            next.founder.get_or_insert_with(|| own.id.clone());
+            if next.site_creates_names(own) {
+                next.founder.get_or_insert_with(|| own.id.clone());
+            }
             let json = serde_json::to_vec(&next).expect("invariant: a table has text keys");
             let version = self.versions.last().map_or(1, |newest| newest + 1);
             if self.storage.create(&path(version), json.into()).await?
@@ -170,7 +194,7 @@ pub(crate) async fn founder(storage: &Storage) -> Result<Option<String>, BackupE
     Ok(table.and_then(|table| table.founder))
 }
 
-/// Finds the newest saved state of a keyspace that is due in a cluster.
+/// Finds the newest saved state of a keyspace that a cluster is to load.
 ///
 /// # Errors
 /// `NoBackup` if the location lacks it. Also if the storage refuses.
@@ -200,13 +224,12 @@ pub async fn newest_backups(
                 "it has moved to cluster {to}, whose backups of it are not in this location; declare it where they are"
             )));
         }
-        (None, HomeState::Loading | HomeState::Serving | HomeState::Deleted | HomeState::Purged) => {
-            holder.cluster.clone()
-        }
+        (None, _) => holder.cluster.clone(),
     };
     Ok(NewestBackups {
         cluster,
         uid: holder.uid.clone(),
+        folder: folder.name().to_owned(),
     })
 }
 

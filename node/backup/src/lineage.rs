@@ -70,7 +70,7 @@ impl<'a> Lineage<'a> {
             name: name.to_owned(),
             has_left: purge.is_some() || indexes.iter().all(|index| index.is_some_and(lacks_it)),
             successor: indexed.and_then(|index| index.uid(name)).filter(|other| other != uid),
-            recipients: index.and_then(|index| index.keyspace_of(uid)?.layout.access.clone()?.recipients),
+            recipients: index.and_then(|index| index.recipients(uid)),
         };
         if self.folders.is_none() {
             self.folders = Some(self.storage.keyspaces().await?);

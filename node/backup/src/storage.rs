@@ -10,10 +10,11 @@ mod unreadable;
 
 pub use cloud::virtual_hosted_style;
 pub use unreadable::UnreadableBackup;
+pub(crate) use unreadable::named_content;
 
-use crate::BackupError;
 use crate::catalog::{Point, plan_restore};
 use crate::manifest::{MANIFEST, Manifest, decode_json};
+use crate::{BackupError, Revision};
 use bytes::Bytes;
 use cloud::{RetryPolicy, Variables};
 use failure::{failed, is_absent};
@@ -206,8 +207,28 @@ impl Storage {
         keyspace: &str,
         kinds: &[&str],
     ) -> Result<(Listing, Vec<UnreadableBackup>), BackupError> {
+        self.read_manifests(&self.backup_folders(keyspace, kinds).await?).await
+    }
+
+    /// The folders of the whole segments that begin at a revision or later.
+    pub(crate) async fn segments_from(&self, keyspace: &str, after: Revision) -> Result<Vec<String>, BackupError> {
+        let parent = format!("{keyspace}/changes");
+        let offset = self.at(&format!("{parent}/{:020}", after.0));
+        let listed = self.store.list_with_offset(Some(&self.at(&parent)), &offset);
+        let listed: Vec<_> = listed.try_collect().await.map_err(|error| failed(&parent, &error))?;
+        let manifests = listed
+            .iter()
+            .filter(|object| object.location.filename() == Some(MANIFEST));
+        let folder = |path: &Path| Some(format!("{parent}/{}", path.parent()?.filename()?));
+        Ok(manifests.filter_map(|object| folder(&object.location)).collect())
+    }
+
+    pub(crate) async fn read_manifests(
+        &self,
+        folders: &[String],
+    ) -> Result<(Listing, Vec<UnreadableBackup>), BackupError> {
         let (mut listing, mut unreadable) = (Listing::default(), Vec::new());
-        for some in self.backup_folders(keyspace, kinds).await?.chunks(READS_MAX) {
+        for some in folders.chunks(READS_MAX) {
             let started = Instant::now();
             let reads: Vec<_> = some.iter().map(|folder| self.manifest(folder)).collect();
             let manifests = join_all(reads).await;
@@ -362,7 +383,7 @@ impl Storage {
         Ok(())
     }
 
-    async fn backup_folders(&self, keyspace: &str, kinds: &[&str]) -> Result<Vec<String>, BackupError> {
+    pub(crate) async fn backup_folders(&self, keyspace: &str, kinds: &[&str]) -> Result<Vec<String>, BackupError> {
         let mut folders = Vec::new();
         for kind in kinds {
             let parent = format!("{keyspace}/{kind}");

@@ -632,6 +632,11 @@ pub enum ShardResult {
     Loaded,
     /// Of `Retain`, whether it changed anything or not.
     Retained,
+    /// Of a `Loaded` that sets a checkpoint.
+    Checkpoint {
+        /// The load has all changes up to this revision; 0 before its first checkpoint.
+        through: Revision,
+    },
 }
 
 /// Result of a comparison on one shard.

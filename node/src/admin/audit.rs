@@ -5,7 +5,7 @@ use super::access::Caller;
 use althing_admin::load::{BOOTSTRAP_LOADING_PATH, TOKEN_PATH};
 use althing_admin::migration::{DEPARTURE_PATH, PROGRESS_PATH};
 use althing_admin::paths;
-use althing_admin::staging::{COMPACT_PATH, LOAD_PATH, LOADS_PATH, PAGE_PATH, SWAP_PATH};
+use althing_admin::staging::{CHECKPOINT_PATH, COMPACT_PATH, LOAD_PATH, LOADS_PATH, PAGE_PATH, SWAP_PATH};
 use althing_admin::tenants::{DELETION_PATH, ORDERS_PATH, PLATFORM_TOKEN_PATH, REVOCATION_PATH};
 use althing_api::ClientCertificate;
 use althing_api::auth::audit::{AuditCaller, AuditOutcome, AuditRecord};
@@ -30,13 +30,15 @@ tokio::task_local! {
 /// `None` for reads, and for the steps that a load repeats between its beginning and its end. A route that is not named here has a line.
 fn action(method: &Method, route: &str) -> Option<&'static str> {
     Some(match (method.as_str(), route) {
-        ("GET" | "HEAD", _) | ("PUT", LOAD_PATH) | (_, paths::ROWS | PAGE_PATH | COMPACT_PATH | PROGRESS_PATH) => {
+        ("GET" | "HEAD", _)
+        | ("PUT", LOAD_PATH)
+        | (_, paths::ROWS | PAGE_PATH | COMPACT_PATH | CHECKPOINT_PATH | PROGRESS_PATH) => {
             return None;
         }
         ("PUT", DELETION_PATH) | ("DELETE", paths::KEYSPACE) => "tenant.delete",
         ("DELETE", DELETION_PATH) => "tenant.undelete",
         (_, paths::KEYSPACE) => "tenant.put",
-        (_, DEPARTURE_PATH) => "tenant.depart",
+        (_, DEPARTURE_PATH | althing_admin::closure::CLOSURE_PATH) => "tenant.depart",
         (_, REVOCATION_PATH) => "tenant.revoke",
         (_, LOADS_PATH | BOOTSTRAP_LOADING_PATH) => "load.begin",
         (_, paths::USERS) => "load.users",

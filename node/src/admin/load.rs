@@ -74,9 +74,10 @@ pub(super) fn check_revisions(revision: i64, compacted: i64) -> Result<(), ApiEr
     ))
 }
 
-fn is_load_name(name: &str) -> bool {
-    let id = name.rsplit('-').next().and_then(|id| id.parse().ok());
-    id.is_some_and(|id| load_name(KeyspaceId(id)) == name)
+/// The load that has this name.
+fn load_id(name: &str) -> Option<KeyspaceId> {
+    let id = KeyspaceId(name.rsplit('-').next()?.parse().ok()?);
+    (load_name(id) == name).then_some(id)
 }
 
 /// A keyspace that is being loaded.
@@ -90,11 +91,13 @@ async fn find_loading(context: &Context, name: &str) -> Result<KeyspaceId, ApiEr
         // The load may have begun a moment ago, at another member.
         shard_map = context.shard_maps.fresh().await;
     }
-    let hidden = shard_map
-        .tenants
-        .all()
-        .filter(|(_, tenant)| tenant.state != TenantState::Live);
-    if let Some(id) = hidden.map(|(id, _)| id).find(|id| load_name(*id) == name) {
+    let is_hidden = |id: &KeyspaceId| {
+        shard_map
+            .tenants
+            .get(*id)
+            .is_some_and(|tenant| tenant.state != TenantState::Live)
+    };
+    if let Some(id) = load_id(name).filter(is_hidden) {
         return Ok(context.tenants(&shard_map).load(id).map(|_| id)?);
     }
     find_loaded_in_place(context.tenants(&shard_map), name)
@@ -228,7 +231,7 @@ pub(super) async fn users(
     body: Result<Bytes, BytesRejection>,
 ) -> Result<Json<UsersAnswer>, ApiError> {
     let body = body.map_err(|error| refuse(ProblemReason::Invalid, error.body_text()))?;
-    let id = if body.is_empty() && !is_load_name(&name) {
+    let id = if body.is_empty() && load_id(&name).is_none() {
         let map = context.shard_maps.fresh().await;
         context.tenants(&map).check_visible(&name)?;
         match map.state.keyspace(&name) {

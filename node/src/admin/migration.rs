@@ -127,7 +127,7 @@ fn is_frozen(departure: &DepartureRecord) -> bool {
     departure.state == DepartureState::Frozen
 }
 
-fn unsealed(name: &str, error: &KeyspaceError) -> ApiError {
+pub(super) fn unsealed(name: &str, error: &KeyspaceError) -> ApiError {
     refuse(
         ProblemReason::Unavailable,
         format!("the shards of keyspace {name:?} do not stop: {error}"),

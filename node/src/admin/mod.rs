@@ -3,6 +3,7 @@
 mod access;
 mod activity;
 mod audit;
+mod closure;
 mod conditions;
 mod disruption;
 mod error;
@@ -48,11 +49,14 @@ use crate::service::local_member::LocalMember;
 use crate::telemetry::Tracer;
 use crate::transport::Transport;
 use access::{AccessRules, Caller};
+use althing_admin::closure::CLOSURE_PATH;
 use althing_admin::load::{BODY_BYTES_MAX, BOOTSTRAP_LOADING_PATH, TOKEN_PATH, USERS_BYTES_MAX};
 use althing_admin::migration::{DEPARTURE_PATH, PREPARATION_PATH, PROGRESS_PATH, STATE_PATH, SWITCH_PATH};
 use althing_admin::paths;
 use althing_admin::recovery::{FENCE_PATH, META_PATH, SHARDS_PATH};
-use althing_admin::staging::{COMPACT_PATH, END_PATH, FREEZE_PATH, LOAD_PATH, LOADS_PATH, PAGE_PATH, SWAP_PATH};
+use althing_admin::staging::{
+    CHECKPOINT_PATH, COMPACT_PATH, END_PATH, FREEZE_PATH, LOAD_PATH, LOADS_PATH, PAGE_PATH, SWAP_PATH,
+};
 use althing_admin::tenants::{DELETION_PATH, LIST_PATH, ORDERS_PATH, PLATFORM_TOKEN_PATH, REVOCATION_PATH};
 use althing_api::{Clients, LoginSettings};
 use axum::Router;
@@ -161,12 +165,14 @@ fn router(context: Context) -> Router {
         .route(PLATFORM_TOKEN_PATH, post(tenants::platform_token))
         .route(STATE_PATH, get(migration::migration_state))
         .route(DEPARTURE_PATH, post(migration::depart))
+        .route(CLOSURE_PATH, post(closure::close_tenant))
         .route(PREPARATION_PATH, post(migration::prepare_load))
         .route(PROGRESS_PATH, put(migration::report_progress))
         .route(SWITCH_PATH, put(migration::request_switch))
         .route(LOADS_PATH, post(staging::stage_load))
         .route(LOAD_PATH, put(staging::renew_load).delete(staging::cancel_load))
         .route(COMPACT_PATH, post(staging::compact_load))
+        .route(CHECKPOINT_PATH, post(staging::checkpoint_load))
         .route(END_PATH, post(staging::end_load))
         .route(
             PAGE_PATH,

@@ -112,6 +112,8 @@ fn file(kind: &'static str, content: &'static str) -> impl IntoResponse {
         super::staging::renew_load,
         super::staging::cancel_load,
         super::staging::compact_load,
+        super::staging::checkpoint_load,
+        super::closure::close_tenant,
         super::staging::end_load,
         super::staging::load_page,
         super::staging::swap::freeze_load,

@@ -9,8 +9,8 @@ use super::load::{check_revisions, refused, refused_end};
 use super::tenants::check_uid;
 use crate::clock::wall_seconds;
 use althing_admin::staging::{
-    COMPACT_PATH, CompactRequest, END_PATH, ENDED_LEASES_MAX, EndRequest, LOAD_PATH, LOADS_PATH, LoadPhase, PAGE_PATH,
-    StageRequest, StagedLoad,
+    CHECKPOINT_PATH, COMPACT_PATH, CompactRequest, END_PATH, ENDED_LEASES_MAX, EndRequest, LOAD_PATH, LOADS_PATH,
+    LoadCheckpoint, LoadPhase, PAGE_PATH, StageRequest, StagedLoad,
 };
 use althing_admin::{KeyspaceRequest, Problem, ProblemReason};
 use althing_routing::keyspace::KeyspaceRouter;
@@ -100,6 +100,7 @@ pub(super) async fn stage_load(
         uid: request.uid,
         replaces: request.replaces.map(KeyspaceId),
         is_move: request.is_move,
+        standby_of: request.standby_of,
         needs_login: request.needs_login && context.shard_maps.current().tenants.level() >= FeatureLevel::CLOSED,
         order: request.order.map(|order| (order.id, order.holder)),
     };
@@ -168,6 +169,31 @@ pub(super) async fn compact_load(
     let router = KeyspaceRouter::for_loader(id, &context.layer);
     let compacted = router.compact_load(Revision(request.revision)).await;
     compacted.map(|()| Json(status)).map_err(|error| refused(&error))
+}
+
+/// Records how far a standby is, and drops its history up to there
+#[utoipa::path(post, path = CHECKPOINT_PATH, request_body = LoadCheckpoint,
+    params(("id" = u32, Path, description = "id of the load")), responses(
+    (status = 200, description = "its newest checkpoint", body = LoadCheckpoint),
+    (status = 400, description = "it is no standby", body = Problem),
+    (status = 404, description = "it was cancelled, or has given way to another", body = Problem),
+    (status = 409, description = "it has ended", body = Problem),
+    (status = 421, description = "ask the leader", body = Problem),
+))]
+pub(super) async fn checkpoint_load(
+    State(context): State<Context>,
+    Path(id): Path<KeyspaceId>,
+    Json(request): Json<LoadCheckpoint>,
+) -> Result<Json<LoadCheckpoint>, ApiError> {
+    check_revisions(request.revision.max(1), request.revision)?;
+    let (_, present) = renewed(&context, id).await?;
+    if context.tenants(&present).load(id)?.standby_of.is_none() {
+        return Err(refuse(ProblemReason::Invalid, format!("load {id} is no standby")));
+    }
+    let router = KeyspaceRouter::for_loader(id, &context.layer);
+    let common = router.checkpoint_load(Revision(request.revision)).await;
+    let Revision(revision) = common.map_err(|error| refused(&error))?;
+    Ok(Json(LoadCheckpoint { revision }))
 }
 
 /// Ends the keys of a load, and revokes leases that have ended at its source

@@ -16,7 +16,7 @@ use althing_raft::ids::{GroupId, Now};
 use althing_routing::platform::Replicas;
 use althing_shard::map::{FeatureLevel, KeyspaceId};
 use althing_shard::meta::MetaChange;
-use althing_shard::meta::tenants::{DepartureRecord, InPlaceProgress, TenantChange, TenantMap};
+use althing_shard::meta::tenants::{ClosureRecord, DepartureRecord, InPlaceProgress, TenantChange, TenantMap};
 use althing_store::codec::encode_command;
 use althing_store::ops::Command;
 use bytes::BytesMut;
@@ -153,9 +153,31 @@ async fn expire_loads(context: &Context) {
                 tracing::warn!(keyspace, "the freeze of a migration has expired");
             }
         }
+        let frozen = cached
+            .state
+            .keyspaces
+            .iter()
+            .filter(|(_, record)| record.frozen.is_some());
+        let closures = Vec::from_iter(frozen.filter_map(|(id, _)| Some((*id, map.closure(*id)?))));
+        for (
+            id,
+            ClosureRecord {
+                operation, closed_at, ..
+            },
+        ) in closures
+        {
+            if closed_at.is_none() {
+                let since = before.get(&operation).copied().unwrap_or(now);
+                frozen_since.insert(operation, since);
+                let is_over = now.since(since).as_secs() >= FREEZE_SECONDS_MAX;
+                if is_over && update(context, &|map| map.thaw_closure(id, operation)).await {
+                    tracing::warn!(keyspace = id.0, "the freeze of a promotion has expired");
+                }
+            }
+        }
         for (id, load) in Vec::from_iter(map.loads()) {
             let (failure, silence) = (map.load_failure(id, &seen), context.renewals.silence(id, now));
-            if failure.is_some() || silence.as_secs() >= EXPIRY_SECONDS {
+            if failure.is_some() || load.standby_of.is_none() && silence.as_secs() >= EXPIRY_SECONDS {
                 if update(context, &|map| map.cancel_load(id, failure.clone(), wall_seconds())).await {
                     tracing::warn!(load = id.0, ?failure, ?silence, "a load is given up");
                 }

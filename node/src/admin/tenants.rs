@@ -5,6 +5,8 @@ use super::audit::PurgeAudit;
 use super::error::{ApiError, conducted, refuse};
 use super::layout::{check_leads, no_map_yet};
 use crate::clock::wall_seconds;
+use althing_admin::closure::Closure;
+use althing_admin::staging::StandbyLoad;
 use althing_admin::tenants::{
     DELETION_PATH, DeletionRequest, GRACE_SECONDS_MAX, LIST_PATH, ORDERS_PATH, Order, OrderState, PLATFORM_TOKEN_PATH,
     PlatformToken, PurgedTenant, REVOCATION_PATH, RevocationRequest, TenantInfo, TenantList, TenantPhase,
@@ -134,6 +136,12 @@ pub(super) fn info(map: TenantMap<'_>, id: KeyspaceId) -> TenantInfo {
     (info.name, info.keyspace_id, info.port) = (record.name.clone(), id.0, record.port);
     (info.uid, info.temporary) = (tenant.uid, tenant.temporary);
     info.closing = map.awaited_close(id).is_some();
+    info.closure = map.closure(id).map(|closure| Closure {
+        generation: closure.generation,
+        operation: closure.operation,
+        closed_at: closure.closed_at,
+        saved_revision: closure.saved_revision,
+    });
     info
 }
 
@@ -192,6 +200,11 @@ pub(super) async fn tenants(
         .map(super::migration::departure)
         .collect();
     list.purged = map.purged().map(|record| purged(map, record)).collect();
+    for (id, load) in map.loads().filter(|(id, _)| map.tenant(*id).loaded_revision == 0) {
+        let standby = load.standby_of.clone().map(|source| StandbyLoad { id: id.0, source });
+        list.standbys
+            .extend(standby.map(|standby| (load.keyspace().to_owned(), standby)));
+    }
     Ok(Json(list))
 }
 

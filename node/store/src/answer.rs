@@ -228,6 +228,10 @@ fn put_shard(result: &ShardResult, out: &mut BytesMut) {
         ShardResult::Loading => out.put_u8(11),
         ShardResult::Loaded => out.put_u8(12),
         ShardResult::Retained => out.put_u8(13),
+        ShardResult::Checkpoint { through } => {
+            out.put_u8(14);
+            out.put_i64_le(through.0);
+        }
     }
 }
 
@@ -280,6 +284,9 @@ fn take_shard(reader: &mut Reader, depth: usize) -> Result<ShardResult, CodecErr
         11 => Ok(ShardResult::Loading),
         12 => Ok(ShardResult::Loaded),
         13 => Ok(ShardResult::Retained),
+        14 => Ok(ShardResult::Checkpoint {
+            through: Revision(reader.i64("revision")?),
+        }),
         tag => Err(CodecError::Tag {
             what: "shard result",
             tag,
@@ -434,6 +441,9 @@ mod tests {
             Just(ShardResult::Loading),
             Just(ShardResult::Loaded),
             Just(ShardResult::Retained),
+            any::<i64>().prop_map(|through| ShardResult::Checkpoint {
+                through: Revision(through)
+            }),
         ]
     }
 

@@ -37,8 +37,9 @@ pub use error::StoreError;
 pub use mem::MemStore;
 pub use mvcc::{
     ApplyItem, CHILD_BIRTH, CLOSE_FROZEN_BIT, ChangeQuery, Changes, ChangesEnd, Claim, CommandResult, FREEZE_BIT,
-    HistoryHold, IndexEstimate, IndexSaving, LOAD_GOES_ON, LeaseView, Locks, Mvcc, Need, PREPARED_MAX, RangeAnswer,
-    StateDigest, StoreSize, Sweep, Weighed, Weighing, compare_holds, finish_range, groups, separator, tidy,
+    HistoryHold, IndexEstimate, IndexSaving, LOAD_CHECKPOINT, LOAD_GOES_ON, LeaseView, Locks, Mvcc, Need, PREPARED_MAX,
+    RangeAnswer, StateDigest, StoreSize, Sweep, Weighed, Weighing, compare_holds, finish_range, groups, separator,
+    tidy,
 };
 pub use sled_store::{
     BATCH_BYTES, CleaningScope, Defragmented, INLINE_BYTES_MAX, Opened, PADDING_PERCENT_MAX, QUARANTINES_MAX,

@@ -80,6 +80,46 @@ fn events<S: StateStore>(keys: &Keys<S>, after: i64) -> Result<Vec<Event>, Chang
 }
 
 #[test]
+fn a_checkpoint_outlasts_a_restart_and_forgets_history_and_leases_without_keys() {
+    let store = MemStore::default();
+    let open = || Keys {
+        mvcc: Mvcc::open(store.clone(), G).unwrap(),
+    };
+    let checkpoint = |keys: &Keys<MemStore>, through| end(keys, althing_store::LOAD_CHECKPOINT.0, through);
+    let at = |through| {
+        Ok(ShardResult::Checkpoint {
+            through: Revision(through),
+        })
+    };
+    let leased = |key, revision, lease| match row(key, "v", [revision, revision, 1]) {
+        Change::Put(row) => Change::Put(KeyValue { lease, ..row }),
+        deleted @ Change::Delete { .. } => deleted,
+    };
+    let keys = open();
+    let batch = LoadBatch {
+        leases: Vec::from([7, 8].map(|id| LeaseRow {
+            lease: LeaseId(id),
+            ttl: TTL,
+        })),
+        changes: vec![leased("stays", 3, 7), leased("goes", 4, 8), deleted("goes", 5)],
+    };
+    load(&keys, batch).unwrap();
+    assert_eq!((checkpoint(&keys, 0), checkpoint(&keys, 9)), (at(0), at(9)));
+    load(
+        &keys,
+        changes(vec![row("old", "", [9, 9, 1]), row("new", "", [12, 12, 1])]),
+    )
+    .unwrap();
+    drop(keys);
+    let keys = open();
+    assert_eq!((checkpoint(&keys, 0), checkpoint(&keys, 6)), (at(9), at(9)));
+    assert_eq!([7, 8].map(|id| keys.mvcc.lease_ttl(LeaseId(id))), [Some(TTL), None]);
+    end(&keys, 12, 9).unwrap();
+    assert_eq!(events(&keys, 9).unwrap().len(), 1);
+    assert_eq!(checkpoint(&keys, 20), Ok(ShardResult::Loaded));
+}
+
+#[test]
 fn loaded_keys_keep_their_revisions_and_versions_and_the_next_write_goes_on_from_there() {
     let store = MemStore::default();
     let keys = Keys {

@@ -1,40 +1,51 @@
-//! A cluster's agent at its backup location. It records the cluster as its tenants' home, carries out its promotion, loads the keyspaces
-//! that are due here, and tells the operator whose each name is. No tenant that serves depends on it.
+//! A cluster's agent at its backup location. It records the cluster as its tenants' home, keeps its standbys loaded, takes its part in
+//! promotions, and tells the operator whose each name is. No tenant that serves depends on it.
+//!
+//! Each round brings the table of homes up to date, which then gives each keyspace its [`HomeDuty`]. Duties run beside the rounds, one
+//! at a time for each keyspace.
 
+mod duties;
+mod standby;
+mod state;
+
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use althing_admin::DEFAULT_KEYSPACE;
-use althing_admin::homes::{HomeReport, NameStanding};
-use althing_admin::tenants::{TenantList, TenantPhase};
-use althing_admin::transfer::TransferReport;
-use althing_backup::catalog::Point;
-use althing_backup::homes::{self, HomeRecords, HomeTable, OwnCluster};
-use althing_backup::lineage::Lineage;
-use althing_backup::owners::{Folder, Owner};
+use althing_admin::tenants::TenantList;
+use althing_backup::heartbeats;
+use althing_backup::homes::{self, ClusterView, HomeDuty, HomeRecords, OwnCluster};
+use althing_backup::owners::name_of;
 use althing_backup::storage::Storage;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, timeout};
-use tracing::{info, warn};
+use tracing::warn;
 
+use self::standby::{RecipientIndexes, Standby};
+use self::state::{AgentState, Assignment, SavedNews};
 use crate::backup::now;
 use crate::endpoints::Endpoints;
-use crate::error::{FailureKind, TransferError};
+use crate::error::TransferError;
 use crate::frontend::{Frontend, run_interruptibly};
 use crate::location::BackupLocation;
-use crate::restore::{self, CONCURRENT_LOADS_MAX, RestoreRequest, RestoreScope};
+use crate::restore::CONCURRENT_LOADS_MAX;
 use crate::status_port;
 
 /// Members that are not bootstrapped, or are stopped, never list their tenants.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
-/// So many rounds pass before a failed load is tried again.
+/// So many rounds of an idle agent pass before a failed duty is tried again.
 const RETRY_ROUNDS: u32 = 6;
-/// The same between two readings of other clusters' heartbeats.
+/// The same between two readings of how far other clusters are saved.
 const HEARTBEAT_ROUNDS: u32 = 12;
+/// Keyspaces that read the location at a time, beside whole loads. Each may have one object in memory.
+const READERS_MAX: usize = 16;
+/// Keyspaces that are being opened or closed at a time, which mostly wait for the members.
+const SWITCHES_MAX: usize = 32;
 
 /// What an agent is told.
 pub struct AgentRequest {
@@ -42,40 +53,10 @@ pub struct AgentRequest {
     pub location: BackupLocation,
     /// The cluster, with its order.
     pub cluster: OwnCluster,
-    /// Between two readings of the location.
+    /// Between two readings of the location. It is shorter with standbys, and during a promotion.
     pub round: Duration,
-    /// Serves the [`HomeReport`].
+    /// Serves the [`HomeReport`](althing_admin::homes::HomeReport).
     pub status_port: u16,
-}
-
-/// A load that has failed.
-struct LoadFailure {
-    standing: NameStanding,
-    /// `None` after damage: each try would end the load of another backup that a person has ordered.
-    retry_at: Option<Instant>,
-}
-
-#[derive(Default)]
-struct AgentState {
-    report: HomeReport,
-    /// When the round of the report began.
-    read_at: Option<Instant>,
-    /// By keyspace, for as long as it is due.
-    failures: BTreeMap<String, LoadFailure>,
-    /// The keyspaces that wait for their load, and the table that says so.
-    due: BTreeSet<String>,
-    table: Arc<HomeTable>,
-}
-
-impl AgentState {
-    fn served(&self) -> HomeReport {
-        let mut report = self.report.clone();
-        report.age_seconds = self.read_at.map(|at| at.elapsed().as_secs());
-        for (name, failure) in &self.failures {
-            report.names.insert(name.clone(), failure.standing.clone());
-        }
-        report
-    }
 }
 
 struct Agent<'a> {
@@ -84,7 +65,17 @@ struct Agent<'a> {
     endpoints: &'a Endpoints,
     frontend: &'a dyn Frontend,
     state: Arc<Mutex<AgentState>>,
-    has_read: Notify,
+    /// By keyspace. The duty that runs has taken its own.
+    standbys: RefCell<BTreeMap<String, Standby>>,
+    indexes: RecipientIndexes,
+    loads: Semaphore,
+    readers: Semaphore,
+    switches: Semaphore,
+    /// Of the last round.
+    assignments: RefCell<Vec<Assignment>>,
+    has_assigned: Notify,
+    /// A duty has changed something that the table is to have.
+    has_news: Notify,
 }
 
 /// Ends only if it cannot begin, or is interrupted.
@@ -100,9 +91,16 @@ pub async fn run(request: &AgentRequest, endpoints: &Endpoints, frontend: &dyn F
             endpoints,
             frontend,
             state,
-            has_read: Notify::new(),
+            standbys: RefCell::default(),
+            indexes: RecipientIndexes::default(),
+            loads: Semaphore::new(CONCURRENT_LOADS_MAX),
+            readers: Semaphore::new(READERS_MAX),
+            switches: Semaphore::new(SWITCHES_MAX),
+            assignments: RefCell::default(),
+            has_assigned: Notify::new(),
+            has_news: Notify::new(),
         };
-        futures::join!(agent.read_regularly(), agent.load_what_is_due());
+        futures::join!(agent.read_regularly(), agent.carry_out());
         Ok(())
     };
     let ended = run_interruptibly(frontend, Box::pin(work)).await;
@@ -111,16 +109,21 @@ pub async fn run(request: &AgentRequest, endpoints: &Endpoints, frontend: &dyn F
 
 impl Agent<'_> {
     async fn read_regularly(&self) {
-        let (mut records, mut saved_until) = (HomeRecords::new(self.storage), BTreeMap::new());
-        for round in (0..HEARTBEAT_ROUNDS).cycle() {
-            if round == 0 {
-                saved_until.clear();
+        let (mut records, round) = (HomeRecords::new(self.storage), self.request.round);
+        let (mut saved_until, mut cleared_at) = (BTreeMap::new(), Instant::now());
+        loop {
+            if cleared_at.elapsed() >= round * HEARTBEAT_ROUNDS {
+                (saved_until, cleared_at) = (BTreeMap::new(), Instant::now());
             }
-            if let Err(error) = self.read(&mut records, &mut saved_until).await {
+            let pause = self.read(&mut records, &mut saved_until).await.unwrap_or_else(|error| {
                 warn!("{error}");
                 self.state.lock().report.failure = Some(error.to_string());
-            }
-            tokio::time::sleep(self.request.round).await;
+                round
+            });
+            // A thousand duties that end share few rounds.
+            let least = round / 20;
+            tokio::time::sleep(least).await;
+            let _ = timeout(pause.saturating_sub(least), self.has_news.notified()).await;
         }
     }
 
@@ -130,15 +133,31 @@ impl Agent<'_> {
         Some(list.ok()?.ok()?).filter(|list| list.cluster == self.request.cluster.id && !list.tenants.is_empty())
     }
 
+    /// By the names of a cluster's keyspaces, each with its newest id.
+    async fn news(&self, cluster: &str) -> Result<BTreeMap<String, SavedNews>, TransferError> {
+        let saved = heartbeats::newest(self.storage, cluster).await?.into_iter();
+        let news = saved.map(|(id, one)| (name_of(&one.name).to_owned(), SavedNews::new(cluster, id, one.saved)));
+        Ok(news.collect())
+    }
+
+    /// Returns the pause until the next round.
     async fn read(
         &self,
         records: &mut HomeRecords<'_>,
         saved_until: &mut BTreeMap<String, Option<u64>>,
-    ) -> Result<(), TransferError> {
-        let (own, list) = (&self.request.cluster, self.tenants().await);
-        let began = Instant::now();
-        let contents = records.update(own, list.as_ref(), now()).await?;
-        let mut report = records.table().report(own, list.as_ref(), &contents);
+    ) -> Result<Duration, TransferError> {
+        let (own, listed_at) = (&self.request.cluster, Instant::now());
+        let standbys = self.state.lock().standby_states();
+        let (list, began) = (self.tenants().await, Instant::now());
+        let view = ClusterView {
+            own,
+            list: list.as_ref(),
+            standbys: &standbys,
+            now: now(),
+        };
+        let contents = records.update(&view).await?;
+        let table = Rc::new(records.table().clone());
+        let mut report = table.report(own, list.as_ref(), &contents);
         for other in &mut report.other_homes {
             if !saved_until.contains_key(&other.cluster) {
                 let until = homes::saved_until(self.storage, &other.cluster).await?;
@@ -146,123 +165,62 @@ impl Agent<'_> {
             }
             other.saved_until = saved_until[&other.cluster];
         }
-        let mut due = BTreeSet::new();
-        let closed = list.iter().flat_map(|list| &list.tenants);
-        for tenant in closed.filter(|tenant| tenant.phase == TenantPhase::Loading && report.superseded_by.is_none()) {
-            if let Some(uid) = records.table().taken_uid(own, &tenant.name) {
-                // Also one that cannot be loaded: the purge of that UID frees its name.
-                if tenant.uid != uid && own.has_created_closed(tenant) && tenant.name != DEFAULT_KEYSPACE {
-                    self.give_uid(&tenant.name, uid).await;
+        let (mut assignments, mut news) = (Vec::new(), BTreeMap::new());
+        for tenant in list.iter().flat_map(|list| &list.tenants) {
+            let Some(duty) = table.duty(own, tenant) else { continue };
+            let mut saved = None;
+            if let HomeDuty::Follow { home, .. } = &duty {
+                if !news.contains_key(home) {
+                    news.insert(home.clone(), self.news(home).await?);
                 }
-                let is_due = matches!(report.standing(&tenant.name), NameStanding::Due(_));
-                due.extend(is_due.then(|| tenant.name.clone()));
+                saved = news[home].get(&tenant.name).cloned();
             }
+            assignments.push(Assignment {
+                load: list.as_ref().and_then(|list| list.standbys.get(&tenant.name)).cloned(),
+                tenant: tenant.clone(),
+                duty,
+                news: saved,
+                table: Rc::clone(&table),
+                listed_at,
+            });
         }
         let mut state = self.state.lock();
-        state.failures.retain(|name, _| due.contains(name));
         (state.report, state.read_at) = (report, Some(began));
-        (state.due, state.table) = (due, Arc::new(records.table().clone()));
-        self.has_read.notify_one();
-        Ok(())
-    }
-
-    /// The next round repeats it after a failure.
-    async fn give_uid(&self, keyspace: &str, uid: &str) {
-        let given = async {
-            let target = self.endpoints.of_keyspace(keyspace).target()?;
-            if let Some(status) = target.status().await?.filter(|status| status.loading) {
-                target.close(status.settings(), Some(uid.to_owned())).await?;
-            }
-            Ok::<_, TransferError>(())
-        };
-        if let Ok(Err(error)) = timeout(LIST_TIMEOUT, given).await {
-            warn!("{keyspace} does not get the UID {uid}: {error}");
+        if list.is_some() {
+            state.assign(&assignments);
+            self.standbys.borrow_mut().retain(|name, _| state.has_duty(name));
         }
-    }
-
-    async fn load_what_is_due(&self) {
-        let (mut loads, mut running) = (FuturesUnordered::new(), BTreeSet::new());
-        loop {
-            let (next, table) = {
-                let state = self.state.lock();
-                let rests = |failure: &LoadFailure| failure.retry_at.is_none_or(|at| Instant::now() < at);
-                let may_begin =
-                    |name: &&String| !running.contains(*name) && !state.failures.get(*name).is_some_and(rests);
-                let mut next = Vec::from_iter(state.due.iter().filter(may_begin).cloned());
-                // No backup of the cluster begins while `default` is closed, and what has failed holds up nothing else.
-                next.sort_by_key(|name| (state.failures.contains_key(name), name != DEFAULT_KEYSPACE));
-                (next, Arc::clone(&state.table))
-            };
-            for name in next.into_iter().take(CONCURRENT_LOADS_MAX - running.len()) {
-                running.insert(name.clone());
-                let table = Arc::clone(&table);
-                loads.push(Box::pin(async move { (self.load(&table, &name).await, name) }));
-            }
-            tokio::select! {
-                Some((loaded, name)) = loads.next() => {
-                    running.remove(&name);
-                    self.note(name, loaded);
-                }
-                () = self.has_read.notified() => {}
-            }
-        }
-    }
-
-    fn note(&self, keyspace: String, loaded: Result<(), TransferError>) {
-        let mut state = self.state.lock();
-        state.due.remove(&keyspace);
-        state.failures.remove(&keyspace);
-        let Err(error) = loaded else { return };
-        warn!("{keyspace} is not loaded: {error}");
-        let TransferReport { failure, is_final, .. } = error.report();
-        let is_damaged = matches!(error.kind, FailureKind::Damage);
-        let standing = if is_damaged || is_final == Some(true) {
-            NameStanding::Unloadable(failure.unwrap_or_default())
+        assignments.sort_by_key(Assignment::rank);
+        self.assignments.replace(assignments);
+        self.has_assigned.notify_one();
+        let round = self.request.round;
+        Ok(if table.is_switching(own) {
+            round / 10
+        } else if news.is_empty() {
+            round
         } else {
-            NameStanding::Due(failure)
-        };
-        let retry_at = (!is_damaged).then(|| Instant::now() + self.request.round * RETRY_ROUNDS);
-        state.failures.insert(keyspace, LoadFailure { standing, retry_at });
-    }
-
-    /// What is to be restored. A refusal if nothing may be.
-    async fn order(
-        &self,
-        table: &HomeTable,
-        keyspace: &str,
-        endpoints: &Endpoints,
-    ) -> Result<RestoreRequest, TransferError> {
-        let newest = homes::newest_backups(self.storage, table, &self.request.cluster, keyspace).await?;
-        let folder = Folder::of(self.storage, keyspace, Owner::new(&newest.uid)).await?;
-        let mut lineage = Lineage::new(self.storage);
-        let saved = lineage.tenant(&folder, &newest.cluster, &newest.uid).await?;
-        let status = endpoints.target()?.status().await?;
-        if restore::has_other_recipients(&saved, restore::recipients(status.as_ref())) {
-            return Err(TransferError::refusal(format!(
-                "tenant {} was given to other Secrets, so this layout's clients may be the wrong ones; its newest backups have the history {}",
-                newest.uid, newest.cluster
-            )));
-        }
-        Ok(RestoreRequest {
-            location: BackupLocation {
-                url: self.request.location.url.clone(),
-                name: Some(keyspace.to_owned()),
-                key_files: self.request.location.key_files.clone(),
-            },
-            scope: RestoreScope::Keyspace,
-            point: Point::Latest,
-            history: Some(newest.cluster),
-            tenant: Some(newest.uid),
-            prefix: String::new(),
-            owns_prefix: false,
-            no_login_needed: false,
+            round * 2 / 5
         })
     }
 
-    async fn load(&self, table: &HomeTable, keyspace: &str) -> Result<(), TransferError> {
-        let endpoints = self.endpoints.of_keyspace(keyspace);
-        let request = self.order(table, keyspace, &endpoints).await?;
-        info!("{}", restore::run(&request, &endpoints, self.frontend).await?.summary);
-        Ok(())
+    async fn carry_out(&self) {
+        let (mut duties, mut running) = (FuturesUnordered::new(), BTreeSet::new());
+        loop {
+            for assignment in self.assignments.take() {
+                if self.state.lock().may_begin(&assignment) && running.insert(assignment.tenant.name.clone()) {
+                    duties.push(Box::pin(async move { (self.fulfil(&assignment).await, assignment) }));
+                }
+            }
+            tokio::select! {
+                Some((ended, assignment)) = duties.next() => {
+                    running.remove(&assignment.tenant.name);
+                    let pause = self.request.round * RETRY_ROUNDS;
+                    if self.state.lock().note(&assignment, ended, pause) {
+                        self.has_news.notify_one();
+                    }
+                }
+                () = self.has_assigned.notified() => {}
+            }
+        }
     }
 }

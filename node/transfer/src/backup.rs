@@ -2,8 +2,10 @@
 
 mod check;
 mod cluster;
+mod fence;
 mod follower;
 mod follower_status;
+mod handover;
 mod heartbeat;
 mod queue;
 mod stop;
@@ -24,6 +26,7 @@ use tracing::{info, warn};
 
 pub use self::check::{CheckScope, check};
 pub(crate) use self::cluster::needs_backup;
+pub(crate) use self::handover::save_and_close;
 use crate::endpoints::Endpoints;
 use crate::error::TransferError;
 use crate::frontend::Frontend;

@@ -6,7 +6,7 @@
 //! | [`restore`] | restores a keyspace or a cluster, or rolls a tenant back |
 //! | [`import`] | loads a keyspace from an etcd, or from its snapshot file |
 //! | [`migration`] | moves a tenant that serves, from another cluster or from an etcd |
-//! | [`agent`] | records the homes of a cluster's tenants, and loads those that are promoted to it |
+//! | [`agent`] | records the homes of a cluster's tenants, keeps its standbys loaded, and carries promotions out |
 //!
 //! Contract: a transfer that fails or is interrupted undoes its work, or says what it has left. It prints nothing: notices are events of
 //! `tracing`, and its [`Frontend`] shows the progress.

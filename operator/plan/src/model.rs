@@ -70,6 +70,8 @@ pub struct Desired {
     /// Parts of the spec that the operator does not follow now. The hash and the version then belong to what it starts
     /// instead.
     pub held: Vec<Held>,
+    /// What to tell people if `default` is closed because its home is at another site.
+    pub standby: Option<String>,
 }
 
 /// A part of the spec that the operator does not follow now, such as a version that skips releases.
@@ -107,6 +109,7 @@ impl Desired {
             },
             replace_lost_after: cluster.replace_lost_after,
             held: Vec::new(),
+            standby: None,
         }
     }
 }

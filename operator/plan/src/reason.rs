@@ -49,7 +49,7 @@ reasons! {
     // Backups and restores
     Waiting, Running, Complete, Failed, Following, JobRefused, JobFailing, AnotherRestore, NoRoom, Stopping, BackedUp,
     NoBackup, Idle, BackupFailed, FollowFailed, TestFailed, Restoring, RestoreFailed, SharedLocation,
-    NoLocation, LocationPending, HomeElsewhere, Superseded,
+    NoLocation, LocationPending, HomeElsewhere, HandingOver,
     // Migrations
     LayoutNotFound, NoCommonCA, AwaitingSwitch, SourceInUse, LaterWrites, Moved, AnotherMigration, SourceUnwatched,
     SourceUnreachable,

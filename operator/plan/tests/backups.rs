@@ -14,7 +14,7 @@ const CLUSTER: ClusterSeen = ClusterSeen {
     bootstrapped: true,
     paused: false,
     deleting: false,
-    stopped: None,
+    hibernating: false,
 };
 
 pub(crate) fn keyspace(name: &str) -> KeyspaceStatus {
@@ -121,7 +121,7 @@ fn a_backup_needs_a_running_cluster_and_no_shard_map() {
     assert_eq!(with(Some(CLUSTER)), "StartJob");
     assert_eq!(with(None), "ClusterNotFound (stuck)");
     let stopped = ClusterSeen {
-        stopped: Some(althing_plan::layout::StopCause::Declared),
+        hibernating: true,
         ..CLUSTER
     };
     assert_eq!(with(Some(stopped)), "Hibernating (waits)");
@@ -408,7 +408,7 @@ fn nothing_begins_for_a_cluster_that_cannot_answer_or_while_it_is_paused() {
         is_elsewhere: false,
     };
     let stopped = ClusterSeen {
-        stopped: Some(althing_plan::layout::StopCause::Declared),
+        hibernating: true,
         ..CLUSTER
     };
     for (schedule, cluster, status, reason) in [

@@ -233,7 +233,7 @@ impl Day {
             bootstrapped: true,
             paused: self.world.desired.paused,
             deleting: false,
-            stopped: None,
+            hibernating: false,
         };
         self.runs.work(self.now, cluster, leads);
         if !plan.steps.is_empty() {

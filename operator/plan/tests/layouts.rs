@@ -101,7 +101,7 @@ fn seen(mut keyspaces: Vec<KeyspaceStatus>, operations: Vec<OperationStatus>) ->
             bootstrapped: true,
             paused: false,
             deleting: false,
-            stopped: None,
+            hibernating: false,
         }),
         claims: vec![LayoutClaim {
             layout: "audit".into(),
@@ -359,7 +359,7 @@ fn the_layout_of_a_stopped_cluster_is_as_declared() {
     let mut observed = seen(vec![], vec![]);
     observed.layout = ObservedMap::NoLeader;
     observed.cluster = observed.cluster.map(|cluster| ClusterSeen {
-        stopped: Some(althing_plan::layout::StopCause::Declared),
+        hibernating: true,
         ..cluster
     });
     let judged = assess(&desired, &observed, &plan(&desired, &observed), None);

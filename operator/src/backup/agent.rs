@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use althing_admin::homes::{HomeReport, NameStanding};
 use althing_crds::{ClusterBackup, RaftCluster, names};
-use althing_plan::backup::homes::{self, LocationPlan, NameVerdict, location};
+use althing_plan::backup::homes::{self, LocationPlan, NameReport, NameVerdict, location};
 use althing_plan::layout::Obstacle;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -65,12 +65,12 @@ impl AgentReports {
         })
     }
 
-    /// [`Self::standing`], for an object that would fill the keyspace.
+    /// [`Self::name`], for an object that would fill the keyspace.
     pub(crate) fn verdict(&self, cluster: &RaftCluster, keyspace: &str, object: &ObjectMeta) -> Option<NameVerdict> {
         Some(NameVerdict::new(
             cluster,
             keyspace,
-            self.standing(cluster, keyspace)?,
+            self.name(cluster, keyspace)?,
             object,
         ))
     }
@@ -86,17 +86,50 @@ impl AgentReports {
     }
 
     /// What a cluster's location says of a keyspace; `None` if it has none.
-    pub(crate) fn standing(&self, cluster: &RaftCluster, keyspace: &str) -> Option<NameStanding> {
+    pub(crate) fn name(&self, cluster: &RaftCluster, keyspace: &str) -> Option<NameReport> {
         let AgentRecord { report, trouble, .. } = self.record(cluster, location(cluster)?);
-        Some(
-            match report.filter(|(_, read_at)| read_at.elapsed() <= REPORT_AGE_MAX) {
-                Some((report, _)) => report.standing(keyspace),
-                None => NameStanding::Unknown(
-                    trouble.unwrap_or_else(|| format!("see the log of Job {}", names::agent_job(&cluster.name_any()))),
-                ),
+        let named = report.map(|(report, read_at)| {
+            let standby = report.standbys.get(keyspace).cloned();
+            (
+                NameReport {
+                    standing: report.standing(keyspace),
+                    standby,
+                },
+                read_at,
+            )
+        });
+        // An old report that keeps a keyspace closed does no harm.
+        let holds =
+            |(named, read_at): &(NameReport, Instant)| named.standby.is_some() || read_at.elapsed() <= REPORT_AGE_MAX;
+        Some(named.filter(holds).map_or_else(
+            || {
+                let log = || format!("see the log of Job {}", names::agent_job(&cluster.name_any()));
+                NameReport {
+                    standing: NameStanding::Unknown(trouble.unwrap_or_else(log)),
+                    standby: None,
+                }
             },
+            |(named, _)| named,
+        ))
+    }
+
+    pub(crate) fn standing(&self, cluster: &RaftCluster, keyspace: &str) -> Option<NameStanding> {
+        Some(self.name(cluster, keyspace)?.standing)
+    }
+
+    /// Whether a closed keyspace of this name waits for nothing but a promotion.
+    pub(crate) fn is_standby(&self, cluster: &RaftCluster, keyspace: &str) -> bool {
+        let standing = self.standing(cluster, keyspace);
+        matches!(
+            standing,
+            Some(NameStanding::Elsewhere(_) | NameStanding::Leaving(_) | NameStanding::Reserved)
         )
     }
+}
+
+/// Kubernetes expands `$(NAME)` in a container's arguments, also to the values of Secrets.
+fn literal(text: &str) -> String {
+    text.replace('$', "$$")
 }
 
 /// The flags that say who a cluster is.
@@ -111,7 +144,10 @@ async fn identity(
     let listed = listed.map_err(Error::kube("list each RaftCluster"))?.items;
     let peers = listed.iter().filter_map(ResourceExt::uid);
     let peers = peers.filter(|uid| Some(uid) != cluster.metadata.uid.as_ref());
-    let order = backup.promotion.iter().filter(|order| order.to == id && order.force);
+    let order = backup
+        .promotion
+        .as_ref()
+        .and_then(|promotion| homes::order(promotion, id));
     let mut flags = vec![
         format!("--cluster-id={id}"),
         format!("--cluster-name={}", cluster.name_any()),
@@ -119,10 +155,13 @@ async fn identity(
         format!("--object={}", cluster.uid().unwrap_or_default()),
     ];
     flags.extend(peers.map(|uid| format!("--peer={uid}")));
+    flags.extend(order.map(|order| format!("--promotion={}", literal(&serde_json::json!(order).to_string()))));
     flags.extend(
-        order
-            .flat_map(|order| &order.from)
-            .map(|id| format!("--promoted-from={id}")),
+        cluster
+            .spec
+            .restore_from
+            .as_ref()
+            .map(|_| "--restores-default".to_owned()),
     );
     Ok(flags)
 }
@@ -172,6 +211,7 @@ async fn ask(
     let details = Details {
         storage: backup.storage.clone(),
         pod_template: backup.pod_template.clone().unwrap_or_default(),
+        user_secret: backup.user_secret_name.clone(),
         ..Details::default()
     };
     let flags = identity(context, cluster, backup, id).await?;
@@ -191,7 +231,7 @@ async fn ask(
                         if may_act && has_failed_for_long(&found, &report) {
                             delete(&jobs, &found).await?;
                         }
-                        return Ok(Ok(report));
+                        return Ok(Ok(*report));
                     }
                     AgentAnswer::Silence(why) => return Ok(Err(why)),
                     AgentAnswer::NeedsNewJob => {}
@@ -223,9 +263,13 @@ async fn end(context: &Context, cluster: &RaftCluster) -> LocationPlan {
         }
     };
     context.agents.forget(&key(cluster));
+    context
+        .metrics
+        .standbys
+        .set(&namespace_of(cluster), &cluster.name_any(), None);
     let remains = had_one && ended.await.is_err();
     LocationPlan {
-        status: homes::without_location(cluster).or_else(|| remains.then(Default::default)),
+        status: remains.then(Default::default),
         ..LocationPlan::default()
     }
 }
@@ -249,7 +293,11 @@ pub(crate) async fn keep(context: &Context, cluster: &RaftCluster) -> LocationPl
     }
     let report = record.report.clone().map(|(report, _)| report);
     context.agents.0.lock().insert(key(cluster), record);
-    let default = context.agents.standing(cluster, names::DEFAULT_KEYSPACE);
+    context
+        .metrics
+        .standbys
+        .set(&namespace_of(cluster), &cluster.name_any(), report.as_deref());
+    let default = context.agents.name(cluster, names::DEFAULT_KEYSPACE);
     let default = default.expect("invariant: the cluster has a location");
     let exists = cluster.status.as_ref().is_some_and(|status| status.bootstrapped);
     let is_ordered = if exists {
@@ -257,5 +305,5 @@ pub(crate) async fn keep(context: &Context, cluster: &RaftCluster) -> LocationPl
     } else {
         initial::is_ordered(context, cluster).await.unwrap_or(false)
     };
-    homes::plan(cluster, report.as_deref(), &default, is_ordered)
+    homes::plan(cluster, report.as_deref(), default, is_ordered)
 }

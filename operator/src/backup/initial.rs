@@ -177,6 +177,10 @@ pub(crate) async fn restore_cluster(context: &Context, cluster: &RaftCluster, lo
     }
     let obstacle = match &cluster.spec.restore_from {
         _ if let Some(obstacle) = context.agents.order_obstacle(cluster, DEFAULT_KEYSPACE, cluster.meta()) => restoring(obstacle.message),
+        // The agent may just have closed it for a promotion.
+        _ if context.agents.standing(cluster, DEFAULT_KEYSPACE) == Some(NameStanding::Here) => {
+            restoring("keyspace default is closed, which the location of spec.backup does not have yet".to_owned())
+        }
         Some(source) => {
             let wanted = RaftRestore::new(&cluster_restore_name(cluster), spec(source, cluster, DEFAULT_KEYSPACE));
             keep(context, cluster, cluster, wanted, CORRECT_SOURCE).await
@@ -218,7 +222,9 @@ pub(super) async fn is_ordered(context: &Context, cluster: &RaftCluster) -> Resu
 pub(crate) async fn is_born_closed(context: &Context, cluster: &RaftCluster) -> Result<bool, Error> {
     match context.agents.standing(cluster, DEFAULT_KEYSPACE) {
         None | Some(NameStanding::Free) => is_ordered(context, cluster).await,
-        Some(NameStanding::Due(_) | NameStanding::Unloadable(_)) => Ok(true),
+        Some(
+            NameStanding::Due(_) | NameStanding::Unloadable(_) | NameStanding::Elsewhere(_) | NameStanding::Reserved,
+        ) => Ok(true),
         Some(NameStanding::Unrecorded) if is_ordered(context, cluster).await? => Ok(true),
         Some(_) => Err(Error::Stale("the backup location has not released the name".into())),
     }
@@ -262,7 +268,7 @@ pub(crate) async fn pending_restores(
     let is_recovered = matches!(
         context.agents.standing(cluster, DEFAULT_KEYSPACE),
         Some(NameStanding::Due(_) | NameStanding::Unloadable(_))
-    );
+    ) || context.agents.is_standby(cluster, DEFAULT_KEYSPACE);
     let cluster_declares_restore = !is_recovered
         && (cluster.spec.restore_from.is_some() || declared.iter().any(|restore| restore.spec.is_of_all()));
     // Otherwise there is none, and a thousand new layouts need not ask.

@@ -110,7 +110,7 @@ pub(super) fn job(
     let has_tls = cluster.spec.tls.mode != TlsMode::Disabled;
     let command = JobCommand {
         work: wanted.work,
-        arguments: arguments(wanted, details, cluster, has_tls),
+        arguments: arguments(wanted, details, cluster),
         variables: transfer_variables(details),
         volumes: volumes(wanted, &details.storage, has_tls),
     };
@@ -129,7 +129,7 @@ pub(super) fn agent_job(
     settings: &Settings,
 ) -> Result<Job, String> {
     let (name, has_tls) = (cluster.name_any(), cluster.spec.tls.mode != TlsMode::Disabled);
-    let mut arguments = vec!["agent".to_owned(), place(&details.storage)];
+    let mut arguments = vec!["agent".to_owned(), place(&details.storage), endpoint_flag(cluster)];
     arguments.extend(admin_flags("", cluster));
     arguments.push(format!("--status-port={STATUS_PORT}"));
     arguments.extend(secret_flags(details, cluster));
@@ -302,15 +302,22 @@ pub(crate) fn job_of(
     })
 }
 
+fn endpoint_flag(cluster: &RaftCluster) -> String {
+    let scheme = if cluster.spec.tls.mode == TlsMode::Disabled {
+        "http"
+    } else {
+        "https"
+    };
+    let host = names::client_host(&cluster.name_any(), &namespace_of(cluster));
+    format!("--endpoint={scheme}://{host}:{}", names::CLIENT_PORT)
+}
+
 /// What the program is told.
-fn arguments(wanted: &Wanted, details: &Details, cluster: &RaftCluster, has_tls: bool) -> Vec<String> {
-    let namespace = namespace_of(cluster);
-    let host = names::client_host(&wanted.cluster, &namespace);
-    let scheme = if has_tls { "https" } else { "http" };
+fn arguments(wanted: &Wanted, details: &Details, cluster: &RaftCluster) -> Vec<String> {
     let place = place(&details.storage);
     let mut arguments = vec![if wanted.work.loads() { "restore" } else { "backup" }.to_owned(), place];
     if !wanted.work.loads() || details.replaces {
-        arguments.push(format!("--endpoint={scheme}://{host}:{}", names::CLIENT_PORT));
+        arguments.push(endpoint_flag(cluster));
     }
     arguments.extend(admin_flags("", cluster));
     match (details.is_unnamed, details.all_keyspaces) {
@@ -749,7 +756,7 @@ mod tests {
             keyspace: "default".into(),
             saved_keyspace: None,
         };
-        let arguments = arguments(&wanted, &Details::default(), &cluster, true);
+        let arguments = arguments(&wanted, &Details::default(), &cluster);
         assert!(arguments.iter().all(|argument| argument.len() < 128 << 10));
         assert_eq!(arguments.concat().matches(":2381").count(), 1000);
     }

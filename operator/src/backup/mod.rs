@@ -57,13 +57,7 @@ const WHILE_WAITING: Duration = Duration::from_secs(5);
 /// While something is awaited that may take hours.
 const LATER: Duration = Duration::from_secs(60);
 /// The reasons of such waits.
-const LASTING: [Reason; 5] = [
-    Reason::Hibernating,
-    Reason::Superseded,
-    Reason::NoRoom,
-    Reason::Paused,
-    Reason::JobRefused,
-];
+const LASTING: [Reason; 4] = [Reason::Hibernating, Reason::NoRoom, Reason::Paused, Reason::JobRefused];
 /// While a Job cannot work, or follows. The watch reports neither the cause nor the progress.
 const WHILE_UNWATCHED: Duration = Duration::from_secs(30);
 

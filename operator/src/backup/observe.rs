@@ -199,7 +199,7 @@ async fn pods_of(context: &Context, job: &Job) -> Result<Vec<Pod>, Error> {
 
 /// What has come of asking an agent.
 pub(super) enum AgentAnswer {
-    Report(HomeReport),
+    Report(Box<HomeReport>),
     /// Why there is none.
     Silence(String),
     /// Its Job has ended, or its node is lost.

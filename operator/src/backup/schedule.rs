@@ -82,7 +82,10 @@ async fn reconcile_schedule(
     if cluster.as_ref().is_some_and(|cluster| is_anothers(context, cluster)) {
         return Ok(Action::requeue(RARELY));
     }
-    let (layout, tenants) = layout(context, cluster.as_ref()).await?;
+    let (mut layout, tenants) = layout(context, cluster.as_ref()).await?;
+    let has_only_standbys = cluster
+        .as_ref()
+        .is_some_and(|cluster| leave_standbys_out(context, cluster, &mut layout, raw));
     let mut backups = list::<RaftBackup>(context, &namespace).await?;
     adopt(context, raw, &mut backups).await?;
     let tests = list::<RaftRestore>(context, &namespace).await?;
@@ -93,7 +96,7 @@ async fn reconcile_schedule(
     let homes = coverage::homes(cluster.as_ref());
     let cluster = cluster
         .as_ref()
-        .map(|cluster| with_data(cluster, &layout, raw, runs.is_empty()));
+        .map(|cluster| with_data(cluster, &layout, raw, runs.is_empty(), has_only_standbys));
     let (schedule, now) = (schedule(raw, &layout), now());
     let cron = raw
         .spec
@@ -313,17 +316,44 @@ fn first_keyspace(raw: &RaftBackupSchedule) -> &str {
     raw.spec.only_keyspace().unwrap_or(names::DEFAULT_KEYSPACE)
 }
 
-/// The cluster, which counts as not bootstrapped while what is to be saved is being restored.
-fn with_data(cluster: &RaftCluster, layout: &ObservedMap, raw: &RaftBackupSchedule, is_new: bool) -> ClusterSeen {
+/// Their homes save them. Returns whether the schedule is left with nothing.
+fn leave_standbys_out(
+    context: &Context,
+    cluster: &RaftCluster,
+    layout: &mut ObservedMap,
+    raw: &RaftBackupSchedule,
+) -> bool {
+    let ObservedMap::Layout(map) = layout else {
+        return context.agents.is_standby(cluster, first_keyspace(raw))
+            && raw.status.as_ref().is_none_or(|status| status.last_backup_at.is_none());
+    };
+    let standbys = map
+        .keyspaces
+        .extract_if(.., |one| one.loading && context.agents.is_standby(cluster, &one.name));
+    let has_lost_first = Vec::from_iter(standbys)
+        .iter()
+        .any(|one| one.name == first_keyspace(raw));
+    has_lost_first && (raw.spec.only_keyspace().is_some() || map.keyspaces.iter().all(|one| one.loading))
+}
+
+/// The cluster, which counts as not bootstrapped while what is to be saved is being restored, or is only standbys.
+fn with_data(
+    cluster: &RaftCluster,
+    layout: &ObservedMap,
+    raw: &RaftBackupSchedule,
+    is_new: bool,
+    has_only_standbys: bool,
+) -> ClusterSeen {
     let restores = cluster.spec.restore_from.is_some();
     let mut seen = cluster_seen(cluster);
-    seen.bootstrapped &= !match layout {
-        ObservedMap::Layout(map) => {
-            is_loading(&map.keyspaces, first_keyspace(raw))
-                || (restores && is_loading(&map.keyspaces, names::DEFAULT_KEYSPACE))
-        }
-        ObservedMap::NoLeader => restores && is_new,
-    };
+    seen.bootstrapped &= !has_only_standbys
+        && !match layout {
+            ObservedMap::Layout(map) => {
+                is_loading(&map.keyspaces, first_keyspace(raw))
+                    || (restores && is_loading(&map.keyspaces, names::DEFAULT_KEYSPACE))
+            }
+            ObservedMap::NoLeader => restores && is_new,
+        };
     seen
 }
 

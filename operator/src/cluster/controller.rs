@@ -215,7 +215,8 @@ async fn check_cached(context: &Context, key: &str, known: &ClusterInputs) -> Op
         .standings()
         .get(key)
         .map(|standing| standing.condition(certificates::now()));
-    if initial::is_due(raw, answers.loading) || initial::is_due(raw, None) {
+    let is_standby = context.agents.is_standby(raw, althing_crds::names::DEFAULT_KEYSPACE);
+    if initial::is_due(raw, answers.loading) && !is_standby || initial::is_due(raw, None) {
         return None;
     }
     let seen = Seen {

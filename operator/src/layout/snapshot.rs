@@ -10,7 +10,7 @@ use althing_admin::tenant_status::TenantStatus;
 use althing_admin::tenants::TenantList;
 use althing_admin::{LayoutMember, LayoutStatus, MemberState};
 use althing_crds::{RaftCluster, ValidatedCluster, names};
-use althing_plan::layout::{ClusterSeen, ObservedMap, StopCause};
+use althing_plan::layout::{ClusterSeen, ObservedMap};
 use althing_plan::model::Ordinal;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, Resource};
@@ -200,16 +200,11 @@ impl ClusterSnapshot {
 
 /// The part of a cluster's state that its keyspaces depend on.
 pub(crate) fn cluster_seen(cluster: &RaftCluster) -> ClusterSeen {
-    let location = cluster.status.as_ref().and_then(|status| status.location.as_ref());
-    let location = location.filter(|_| althing_plan::backup::homes::location(cluster).is_some());
-    let successor = location.and_then(|location| location.superseded_by.as_ref());
     ClusterSeen {
         bootstrapped: cluster.status.as_ref().is_some_and(|status| status.bootstrapped),
         paused: cluster.spec.paused,
         deleting: cluster.meta().deletion_timestamp.is_some(),
-        stopped: successor
-            .map(|_| StopCause::Superseded)
-            .or((cluster.spec.members == 0).then_some(StopCause::Declared)),
+        hibernating: cluster.spec.members == 0,
     }
 }
 

@@ -1,6 +1,7 @@
 //! Computes and writes the status of a layout, whatever the outcome of the reconciliation.
 
 use althing_crds::{ShardLayout, ShardLayoutStatus, TenantBackup};
+use althing_plan::backup::homes;
 use althing_plan::backup::tenant::{self, BackupsObserved};
 use althing_plan::cluster::grace::ConditionHistory;
 use althing_plan::layout::{LayoutAssessment, LayoutPlan, ObservedMap, Obstacle, assess, changes};
@@ -43,6 +44,18 @@ pub(super) async fn write(
     if let Some(turn) = turn {
         turn.binding().describe(&mut new);
         new.backup = turn.backup(&new, old.backup.as_ref().filter(|_| old.tenant_uid == new.tenant_uid));
+        let named = turn
+            .snapshot
+            .cluster
+            .as_ref()
+            .and_then(|cluster| context.agents.name(cluster, &raw.spec.keyspace));
+        let standby = named.and_then(|named| named.standby);
+        let lag = standby
+            .as_ref()
+            .and_then(|standby| homes::lag_seconds(standby, Timestamp::now().as_second().unsigned_abs()));
+        new.standby_lag_seconds = lag.map(u64::cast_signed);
+        // Its home saves it.
+        new.backup.take_if(|_| standby.is_some());
     }
     let due = new.backup.as_ref().and_then(|backup| backup.due_at.as_ref());
     let due = due.map(|due| due.0.as_second());
@@ -127,7 +140,7 @@ impl LayoutTurn<'_> {
         let observed = BackupsObserved {
             schedules: &Vec::from_iter(schedules.values()),
             saved: saved.as_ref(),
-            is_stopped: cluster.stopped.is_some(),
+            is_stopped: cluster.hibernating,
         };
         tenant::status(&self.raw, told, observed)
     }

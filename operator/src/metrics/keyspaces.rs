@@ -10,7 +10,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use super::KeyspaceLabels;
 use crate::layout::DeclaredLayout;
 
-fn labels(namespace: &str, cluster: &str, keyspace: &str) -> KeyspaceLabels {
+pub(super) fn labels(namespace: &str, cluster: &str, keyspace: &str) -> KeyspaceLabels {
     KeyspaceLabels {
         namespace: namespace.to_owned(),
         name: cluster.to_owned(),

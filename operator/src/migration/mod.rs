@@ -312,10 +312,11 @@ impl<'a> MigrationTurn<'a> {
                 .or_else(|| target.refusal(self.context, layout, &self.tenant_trust, source)),
             (Ok(layout), None)
                 if let Some(cluster) = target.raw()
-                    && let Some(obstacle) =
-                        self.context
-                            .agents
-                            .order_obstacle(cluster, &layout.spec.keyspace, &self.raw.metadata) =>
+                    && let Some(obstacle) = self
+                        .context
+                        .agents
+                        .verdict(cluster, &layout.spec.keyspace, &self.raw.metadata)
+                        .and_then(|verdict| verdict.import_obstacle(&layout.spec.keyspace)) =>
             {
                 Some(obstacle)
             }

@@ -66,7 +66,7 @@ async fn layout_reason(harness: &mut Harness, name: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_new_cluster_waits_for_its_location_and_for_a_promotion_that_names_it() {
+async fn a_new_cluster_waits_for_its_location_and_is_a_standby_until_a_promotion_names_it() {
     let mut declared = spec(3);
     declared["backup"] = backup();
     declared["restoreFrom"] = json!({"storage": {"s3": {"bucket": "old"}}});
@@ -78,10 +78,15 @@ async fn a_new_cluster_waits_for_its_location_and_for_a_promotion_that_names_it(
 
     let lost = "00000000000000a1";
     let elsewhere = json!({"ageSeconds": 0, "otherHomes": [{"cluster": lost, "keyspaces": 2}]});
-    agent.tell(&mut harness, elsewhere.clone()).await;
-    assert_eq!(harness.condition("Degraded"), ("True".into(), "HomeElsewhere".into()));
+    for _ in 0..4 {
+        agent.tell(&mut harness, elsewhere.clone()).await;
+    }
+    for kind in ["Ready", "Available"] {
+        assert_eq!(harness.condition(kind), ("False".into(), "HomeElsewhere".into()));
+    }
+    assert_eq!(harness.condition("Degraded").0, "False");
     assert_eq!(harness.status()["location"]["otherHomes"][0]["clusterId"], lost);
-    assert_ne!(harness.status()["bootstrapped"], true);
+    assert!(is_closed(&harness, "default"));
 
     for (to, is_meant) in [
         (json!("00000000000000b2"), false),
@@ -92,7 +97,7 @@ async fn a_new_cluster_waits_for_its_location_and_for_a_promotion_that_names_it(
         });
         agent.tell(&mut harness, elsewhere.clone()).await;
         let job = harness.object("jobs", JOB).to_string();
-        assert_eq!(job.contains(&format!("--promoted-from={lost}")), is_meant, "{job}");
+        assert_eq!(job.contains("--promotion="), is_meant, "{job}");
     }
     for _ in 0..4 {
         agent
@@ -112,7 +117,6 @@ async fn a_tenant_begins_open_only_if_a_recent_report_says_that_its_name_is_free
         (json!({}), "LocationPending"),
         (json!({"ageSeconds": 31, "createsNames": true}), "LocationPending"),
         (json!({"ageSeconds": 0}), "HomeElsewhere"),
-        (names(&json!({"blue": {"elsewhere": "a1"}})), "HomeElsewhere"),
         (names(&json!({"blue": {"peer": "next"}})), "HomeElsewhere"),
         (names(&json!({"blue": "unrecorded"})), "HomeElsewhere"),
     ] {
@@ -215,39 +219,56 @@ async fn a_schedule_says_whether_its_cluster_has_a_location_with_records() {
 }
 
 #[tokio::test]
-async fn a_superseded_cluster_stops_and_stays_stopped_until_it_has_no_location() {
+async fn a_standby_is_closed_shows_its_lag_and_raises_no_alarm_unless_it_fails() {
     let (mut harness, agent) = with_location(174).await;
-    agent.tell(&mut harness, names(&json!({}))).await;
-    harness.declare("blue", 0, json!({"keyspace": "blue"}));
-    harness.settle_layout("blue").await;
-    let claims = harness.names("persistentvolumeclaims");
-    for report in [
-        json!({"ageSeconds": 0, "createdAt": 60, "supersededBy": "b2"}),
-        names(&json!({})),
-    ] {
-        harness.restart();
+    let old = json!({"storage": {"s3": {"bucket": "old"}}});
+    harness.declare("blue", 0, json!({"keyspace": "blue", "restoreFrom": old}));
+    let current_at = k8s_openapi::jiff::Timestamp::now().as_second() - 500;
+    for (failure, degraded) in [(None, "False"), (Some("its backup is damaged"), "True")] {
+        let mut report = names(&json!({"default": "here", "blue": {"elsewhere": "a1"}}));
+        report["standbys"] = json!({"blue": {"currentAt": current_at, "failure": failure}});
         agent.tell(&mut harness, report).await;
-        assert_eq!(harness.names("pods"), ["agent"]);
-        for kind in ["Ready", "Available"] {
-            assert_eq!(harness.condition(kind), ("False".into(), "Superseded".into()));
-        }
-        assert_eq!(layout_reason(&mut harness, "blue").await, "Superseded");
+        assert_eq!(layout_reason(&mut harness, "blue").await, "HomeElsewhere");
+        assert!(is_closed(&harness, "blue"));
+        assert_eq!(harness.layout_condition("blue", "Degraded").0, degraded);
+        assert_eq!(
+            harness.object("shardlayouts", "blue")["status"]["standbyLagSeconds"],
+            960
+        );
     }
-    assert_eq!(harness.names("persistentvolumeclaims"), claims);
+    harness.reconcile_times(2).await;
+    let metrics = &harness.context.metrics;
+    assert_eq!(metrics.standbys.get("shop", "orders", "blue"), Some(current_at));
+    assert_eq!(
+        ["default", "blue"].map(|name| metrics.keyspaces.available("shop", "orders", name)),
+        [Some(1), None]
+    );
 
+    // The agent has closed a tenant, and its report is from before that.
+    agent.tell(&mut harness, names(&json!({"blue": "here"}))).await;
+    assert_eq!(layout_reason(&mut harness, "blue").await, "LocationPending");
+    assert_eq!(harness.names("raftrestores"), Vec::<String>::new());
+    assert_eq!(harness.context.metrics.standbys.get("shop", "orders", "blue"), None);
+}
+
+#[tokio::test]
+async fn a_home_shows_a_planned_order_and_its_agent_gets_the_same_as_text() {
+    let (mut harness, agent) = with_location(178).await;
+    let order = json!({"from": ["00000000000000a1"], "to": "00000000000000b2", "force": false, "id": "$(AWS_SECRET_ACCESS_KEY)"});
+    agent
+        .tell(&mut harness, json!({"ageSeconds": 0, "request": order}))
+        .await;
+    assert_eq!(harness.status()["location"]["request"], order);
     harness.edit("raftclusters", "orders", |cluster| {
-        cluster["spec"]["backup"] = Value::Null
+        cluster["spec"]["backup"]["promotion"] = order
     });
-    harness.settle().await;
-    assert_eq!(harness.names("jobs"), Vec::<String>::new());
-
-    // Its file is applied again, before any agent reports.
-    harness.edit("raftclusters", "orders", |cluster| cluster["spec"]["backup"] = backup());
-    agent.tell(&mut harness, json!({})).await;
-    assert_eq!(harness.names("pods"), ["agent"]);
-    // The folder turns out to be another.
     agent.tell(&mut harness, names(&json!({}))).await;
-    harness.settle().await;
+    assert!(
+        harness
+            .object("jobs", JOB)
+            .to_string()
+            .contains("$$(AWS_SECRET_ACCESS_KEY)")
+    );
 }
 
 #[tokio::test]

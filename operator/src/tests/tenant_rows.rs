@@ -41,6 +41,7 @@ impl Group {
         let tenant = |(name, keyspace): (&String, &Keyspace)| {
             let (status, is_deleted) = (self.keyspace(name, keyspace), self.rows.deleted.contains_key(name));
             TenantInfo {
+                closure: None,
                 name: name.clone(),
                 uid: keyspace.uid.clone().unwrap_or(tenants::state_id(&cluster, status.id)),
                 keyspace_id: status.id,

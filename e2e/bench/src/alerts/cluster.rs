@@ -19,6 +19,7 @@ use super::super::operator::install::RESOURCES;
 use super::api::{each, text};
 use super::kubelet::Defect;
 use super::site::Site;
+use crate::location::{BUCKET, FOLDER, KEY, Location};
 
 /// The name of each cluster, and of its layout and its schedule.
 pub(super) const NAME: &str = "orders";
@@ -57,7 +58,27 @@ impl<'a> Cluster<'a> {
     }
 
     /// Declares the cluster in plain text, with these further fields and these variables of its members. Waits until it is Ready.
-    pub(super) fn declare(&self, mut spec: Value, variables: &[(&str, String)]) -> Result<()> {
+    pub(super) fn declare(&self, spec: Value, variables: &[(&str, String)]) -> Result<()> {
+        self.create_cluster(spec, variables)?;
+        self.wait_ready(CLUSTER)
+    }
+
+    /// Declares it with a location that another site owns, and waits until it has loaded `default` from there.
+    pub(super) fn declare_standby(&self, mut spec: Value, location: &Location) -> Result<()> {
+        let keys = json!({"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": KEY});
+        self.create_core("secrets", &json!({"metadata": {"name": BACKUPS}, "stringData": keys}))?;
+        spec["backup"]["storage"]["s3"] =
+            json!({"endpoint": location.endpoint, "bucket": BUCKET, "folder": FOLDER, "secretName": BACKUPS});
+        self.create_cluster(spec, &[])?;
+        let namespace = &self.namespace;
+        let loaded = format!(r#"althing_keyspace_standby_timestamp_seconds{{namespace="{namespace}"}} > 0"#);
+        self.wait("the standby is loaded", || {
+            let found = self.site.prometheus.query(&loaded).map_err(|error| error.to_string())?;
+            (!found.is_empty()).then_some(()).ok_or_else(|| "it is not".to_owned())
+        })
+    }
+
+    fn create_cluster(&self, mut spec: Value, variables: &[(&str, String)]) -> Result<()> {
         spec["version"] = env!("CARGO_PKG_VERSION").into();
         spec["storage"] = json!({"size": "1Gi"});
         if spec["tls"].is_null() {
@@ -67,8 +88,7 @@ impl<'a> Cluster<'a> {
             .iter()
             .map(|(name, value)| json!({"name": name, "value": value}));
         spec["podTemplate"] = json!({"spec": {"containers": [{"name": "member", "env": Value::from_iter(variables)}]}});
-        self.create(CLUSTER, spec)?;
-        self.wait_ready(CLUSTER)
+        self.create(CLUSTER, spec)
     }
 
     /// Declares the layout of the default keyspace, and waits until it is Ready.

@@ -17,8 +17,10 @@ use serde_json::{Value, json};
 
 use super::super::disk::SlowDisk;
 use super::cluster::{BACKUPS, CLUSTER, Cluster, LAYOUT, NAME, SCHEDULE};
+use super::home::HomeSite;
 use super::kubelet::Defect;
 use super::plan::{Fault, HASTE, Run};
+use crate::location::Location;
 
 /// Time between two calls of [`Harm::keep_up`].
 pub(super) const BEAT: Duration = Duration::from_secs(5);
@@ -51,6 +53,8 @@ pub(super) struct Harm<'a> {
     folder: PathBuf,
     authority: Option<Authority>,
     crowd: Vec<TcpStream>,
+    home: Option<HomeSite>,
+    location: Option<Location>,
     beats: u32,
 }
 
@@ -65,6 +69,8 @@ impl<'a> Harm<'a> {
             folder,
             authority: None,
             crowd: Vec::new(),
+            home: None,
+            location: None,
             beats: 0,
         };
         let mut spec = json!({"members": run.members});
@@ -116,6 +122,12 @@ impl<'a> Harm<'a> {
                 cluster.create_core("secrets", &harm.certificate(365 * DAY)?)?;
                 spec["tls"] = json!({"mode": "Provided", "secretName": PROVIDED});
                 declare(spec)?;
+            }
+            Fault::HomeLost => {
+                let programs = cluster.site.programs;
+                let location = harm.location.insert(Location::start(&programs.cli, &harm.folder)?);
+                harm.home = Some(HomeSite::start(programs, location, &harm.folder)?);
+                cluster.declare_standby(spec, location)?;
             }
             Fault::MembersDown(_)
             | Fault::PodsLost
@@ -208,6 +220,7 @@ impl<'a> Harm<'a> {
                 })?;
                 cluster.change(CLUSTER, &json!({"members": members + 2}))?;
             }
+            Fault::HomeLost => self.home = None,
             Fault::ManyKeys => cluster.put(MEMORY.1, 0)?,
             Fault::Paused => cluster.change(CLUSTER, &json!({"paused": true}))?,
             Fault::LeaderStalls | Fault::SteadyGrowth | Fault::QuotaReached => {}
@@ -243,6 +256,7 @@ impl<'a> Harm<'a> {
             | Fault::ClaimsForbidden
             | Fault::ManyKeys
             | Fault::TooManyReplicas
+            | Fault::HomeLost
             | Fault::Paused => Ok(()),
         }
     }

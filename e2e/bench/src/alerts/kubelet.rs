@@ -26,7 +26,7 @@ use super::pod::{self, End, LAST_WORDS, Surroundings};
 
 /// Number of nodes: one for each member of the largest cluster.
 const NODES: u8 = 9;
-/// Last byte of the address of a Job's pod. Such a pod does not listen.
+/// Last byte of the address of a Job's pod. A Job listens at all addresses, so only the one agent of a run keeps its port.
 const JOBS: u8 = 200;
 /// Time until a process that has ended starts again. It doubles up to the second time, as in Kubernetes.
 const BACK_OFF: Duration = Duration::from_secs(10);
@@ -258,6 +258,8 @@ impl<'a> Kubelet<'a> {
             let is_cut_off = matches!(defect, Some(Defect::Unreachable)) && argument.starts_with("--peer-addr");
             let argument = if is_cut_off {
                 "--peer-addr=0.0.0.0:2390"
+            } else if argument.starts_with("--status-port") && container["args"][0] != "agent" {
+                "--status-port=0"
             } else {
                 argument
             };
@@ -267,10 +269,11 @@ impl<'a> Kubelet<'a> {
             command.args(SMALL_VOLUME);
         }
         for variable in each(&container["env"]) {
-            command.env(
-                text(&variable["name"]),
-                surroundings.translate(text(&variable["value"])),
-            );
+            let value = match variable["valueFrom"].get("secretKeyRef") {
+                Some(entry) => self.secret_entry(pod, entry)?,
+                None => Some(surroundings.translate(text(&variable["value"]))),
+            };
+            command.envs(value.map(|value| (text(&variable["name"]), value)));
         }
         match defect {
             Some(Defect::SlowSyncs(disk)) => disk.apply(&mut command),
@@ -319,6 +322,13 @@ impl<'a> Kubelet<'a> {
             // The clients' service leads to the first member.
             hosts: members.chain([(format!("{cluster}.{namespace}.svc"), at(0))]).collect(),
         })
+    }
+
+    fn secret_entry(&self, pod: &Value, entry: &Value) -> Result<Option<String>> {
+        let (namespace, name) = (name_of(pod).0, text(&entry["name"]));
+        let secret = self.api.get(&format!("/api/v1/namespaces/{namespace}/secrets/{name}"))?;
+        let encoded = secret["data"][text(&entry["key"])].as_str();
+        Ok(encoded.and_then(|encoded| String::from_utf8(BASE64.decode(encoded.as_bytes()).ok()?).ok()))
     }
 
     /// The files of a volume that shows a `ConfigMap` or a Secret.

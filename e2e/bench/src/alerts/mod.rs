@@ -10,6 +10,7 @@ mod api;
 mod cluster;
 mod fault_runs;
 mod harm;
+mod home;
 mod kubelet;
 mod normal_work;
 pub mod plan;

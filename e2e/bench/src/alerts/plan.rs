@@ -43,6 +43,7 @@ pub(super) enum Fault {
     PutsWithoutQuorum,
     DiskOverloaded,
     TooManyReplicas,
+    HomeLost,
 }
 
 /// An alert with the fault that is made for it.
@@ -103,6 +104,7 @@ pub const ALL_RUNS: &[Run] = &[
     run("AlthingShardSuspended", 1, Fault::CrashesRecorded, "the member starts with a record of crashes in one shard"),
     run("AlthingMemberSick", 3, Fault::StoreHangs, "the files of a follower's state store hang"),
     run("AlthingBackupOverdue", 1, Fault::BackupVolumeFull, "the volume for backups is full"),
+    run("AlthingStandbyBehind", 1, Fault::HomeLost, "the home of a standby is lost"),
 ];
 
 impl Run {

@@ -56,7 +56,7 @@ pub(super) struct Site<'a> {
     operator: Mutex<Operator>,
     /// Whether a run has killed the operator, which then stays down.
     operator_is_killed: AtomicBool,
-    programs: &'a Programs,
+    pub(super) programs: &'a Programs,
     kubeconfig: PathBuf,
 }
 

@@ -9,6 +9,7 @@ mod process;
 mod protocol;
 mod report;
 mod round;
+mod standbys;
 mod stores;
 
 use std::ops::RangeInclusive;

@@ -60,7 +60,7 @@ pub struct Options {
 impl Options {
     /// Whether the run makes backups with `althing`.
     pub fn needs_cli(&self) -> bool {
-        self.phases.contains(&Phase::Soak)
+        self.phases.contains(&Phase::Soak) || self.phases.contains(&Phase::Standby)
     }
 }
 
@@ -81,6 +81,8 @@ pub(super) enum Phase {
     Return,
     /// Continuous backup, and restarts of one member after the other. Not for etcd.
     Soak,
+    /// A second site follows through MinIO, and is promoted; then a third one recovers. Not for etcd.
+    Standby,
 }
 
 pub(super) struct Resource {

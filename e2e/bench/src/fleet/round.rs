@@ -12,8 +12,10 @@ use super::plan::{ACTIVE_WATCHES, Options, Phase};
 use super::process::Generator;
 use super::protocol::Command;
 use super::report::{Figures, LOST_WRITES, Observation, Report, Side, second_half_growth};
+use super::standbys::{CLUSTER_NAME, StandbySite};
 use super::stores::Stores;
-use crate::cluster::{MEMBERS, Programs};
+use crate::cluster::{Cluster, MEMBERS, Programs};
+use crate::location::Location;
 use crate::report::mib;
 use crate::usage;
 
@@ -76,6 +78,9 @@ impl Round<'_> {
         }
         if has(Phase::Soak) && self.side != Side::Etcd {
             self.observe("soak", Phase::Soak, Self::soak)?;
+        }
+        if has(Phase::Standby) && self.side == Side::Althing {
+            self.standby()?;
         }
         let lost = self.requests.run(Command::CountLostWrites)?.lost_writes;
         self.record("all", vec![(LOST_WRITES, lost as f64)]);
@@ -217,24 +222,28 @@ impl Round<'_> {
         Ok(())
     }
 
+    fn standby(&mut self) -> Result<()> {
+        self.step.note("standby");
+        let ((cli, home), programs, folder) = (self.cli_and_cluster()?, self.programs, self.folder);
+        let (location, id) = (Location::start(cli, folder)?, home.id);
+        let saving = location.save(home, CLUSTER_NAME)?;
+        let (site, lags) = StandbySite::follow(&location, self.options.tenants, programs, folder, self.phase_length())?;
+        self.record("standby", lags);
+        drop(saving);
+        let times = self.stores.while_killed(programs, || site.promote(id, programs, folder))?;
+        self.record("promotion", times);
+        Ok(())
+    }
+
+    fn cli_and_cluster(&self) -> Result<(&Path, &Cluster)> {
+        let both = self.cli.zip(self.stores.shared());
+        both.ok_or_else(|| Error::refused("the phase needs `althing` for its backups", "pass --cli"))
+    }
+
     fn start_backup(&self, location: &Path) -> Result<Background> {
-        let (Some(cli), Some(cluster)) = (self.cli, self.stores.shared()) else {
-            return Err(Error::refused("the soak needs `althing` for its backups", "pass --cli"));
-        };
-        let mut command = bound();
-        command
-            .arg(cli)
-            .arg("backup")
-            .arg(location)
-            .args(["--follow", "--all-keyspaces"])
-            .args(
-                cluster
-                    .endpoints()
-                    .iter()
-                    .map(|address| format!("--endpoint=https://{address}")),
-            )
-            .arg(format!("--admin={}", cluster.admin_urls().join(",")))
-            .args(cluster.client_tls());
+        let ((cli, cluster), mut command) = (self.cli_and_cluster()?, bound());
+        command.arg(cli).arg("backup").arg(location);
+        command.args(["--follow", "--all-keyspaces"]).args(cluster.cli_flags());
         Background::start(&mut command, &self.folder.join("backup.log"))
     }
 }

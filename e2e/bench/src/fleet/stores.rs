@@ -8,7 +8,7 @@ use althing_harness::error::Result;
 use serde_json::json;
 
 use super::elections::{Terms, transfers};
-use crate::cluster::{Cluster, Programs, free_port};
+use crate::cluster::{Cluster, MEMBERS, Programs, free_port};
 use crate::report::{System, mib};
 use crate::usage;
 
@@ -73,6 +73,18 @@ impl Stores {
             cluster.start_again(member)?;
             cluster.wait_until_served(programs, &cluster.endpoints())
         })
+    }
+
+    /// All members of Althing are down meanwhile.
+    pub(super) fn while_killed<T>(&mut self, programs: &Programs, act: impl FnOnce() -> Result<T>) -> Result<T> {
+        self.stopped_cpu = self.cpu()?;
+        let cluster = &mut self.clusters[0];
+        (0..MEMBERS).try_for_each(|member| cluster.kill(member))?;
+        let outcome = act()?;
+        (0..MEMBERS).try_for_each(|member| cluster.start_again(member))?;
+        cluster.wait_until_served(programs, &cluster.endpoints())?;
+        cluster.wait_until_settled(SETTLE_LIMIT)?;
+        Ok(outcome)
     }
 
     pub(super) fn cpu(&self) -> Result<f64> {

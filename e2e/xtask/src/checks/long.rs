@@ -27,6 +27,8 @@ pub(crate) enum Part {
     Migrations,
     /// 200 sequences of backups to a real S3 server, with outages and an expiry rule
     Backups,
+    /// The model test of two sites: 100 sequences of promotions, outages and total losses
+    Sites,
     /// etcd's clients, flags and data directories, and kube-apiserver's tests of its storage
     Etcd,
     /// Applications that keep their state in etcd
@@ -65,6 +67,7 @@ impl Part {
             Self::Tenants => TENANTS,
             Self::Migrations => MIGRATIONS,
             Self::Backups => BACKUPS,
+            Self::Sites => SITES,
             Self::Etcd => ETCD,
             Self::Applications => APPLICATIONS,
             Self::Search => SEARCH,
@@ -110,13 +113,21 @@ const MIGRATIONS: &[Check] = &[Check::tests(
 
 const BACKUPS: &[Check] = &[Check::tests_with(
     "backup-search",
-    Suite::Ignored("binary_id(althing-transfer::backup_search)"),
-    |run, suite| {
-        let mut runner = suite.runner()?;
-        runner.env("MINIO", prebuilt::MINIO.path("minio")?);
-        run.run_tests(runner)
-    },
+    Suite::Ignored("binary_id(althing-transfer::backup_search) - test(/^sites::/)"),
+    with_minio,
 )];
+
+const SITES: &[Check] = &[Check::tests_with(
+    "site-search",
+    Suite::Ignored("binary_id(althing-transfer::backup_search) & test(/^sites::/)"),
+    with_minio,
+)];
+
+fn with_minio(run: &mut CheckRun, suite: Suite) -> CheckResult {
+    let mut runner = suite.runner()?;
+    runner.env("MINIO", prebuilt::MINIO.path("minio")?);
+    run.run_tests(runner)
+}
 
 const ETCD: &[Check] = &[
     Check::tests(

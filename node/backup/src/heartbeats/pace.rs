@@ -15,6 +15,8 @@ pub struct HeartbeatPace {
     last: Option<(u64, u64)>,
     /// The revisions in it, by the ids of keyspaces.
     revisions: BTreeMap<u32, i64>,
+    /// A standby learns of changes and of its lag by heartbeats, so then each look writes one.
+    pub has_standby: bool,
 }
 
 fn revisions(keyspaces: &BTreeMap<u32, SavedKeyspace>) -> BTreeMap<u32, i64> {
@@ -29,7 +31,7 @@ impl HeartbeatPace {
     pub fn due(&self, keyspaces: &BTreeMap<u32, SavedKeyspace>, now: u64, look_seconds: u64) -> Option<u64> {
         let is_due = self.last.is_none_or(|(last, pause)| {
             let is_new = keyspaces.keys().any(|id| !self.revisions.contains_key(id));
-            is_new || last.abs_diff(now) >= pause.min(self.pause_max(keyspaces))
+            is_new || self.has_standby || last.abs_diff(now) >= pause.min(self.pause_max(keyspaces))
         });
         let slack = look_seconds.saturating_add(super::QUIET_SECONDS_MIN);
         let next = (now + self.next_pause(keyspaces)).saturating_add(slack);

@@ -1,17 +1,19 @@
 //! The homes of a location's tenants, and how each cluster changes them. Pure.
 //!
-//! A site is the clusters of one namespace. One site may create names. A promotion gives a cluster a successor, for good: it must stop,
-//! and its tenants are due at the successor's site, in whichever cluster declares them.
+//! A site is the clusters of one namespace. One site may create names. A promotion passes tenants to a site, where whichever cluster has
+//! a closed keyspace of the name takes them.
 
+use super::promotion::HomePromotion;
 use crate::history::DEFAULT_KEYSPACE;
-use althing_admin::homes::{HomeReport, NameStanding, OtherHome};
+use crate::{RENEWAL_SECONDS, Revision};
+use althing_admin::homes::PromotionOrder;
 use althing_admin::migration::DeparturePhase;
 use althing_admin::tenants::{TenantInfo, TenantList, TenantPhase, state_id};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The format that this version writes, and the newest that it reads.
-pub(super) const FORMAT: u32 = 1;
+pub(super) const FORMAT: u32 = 2;
 /// A tenant's newest backups are those of one of its last homes.
 const HOLDERS_MAX: usize = 16;
 
@@ -28,8 +30,37 @@ pub struct OwnCluster {
     pub object: String,
     /// The same of the other clusters of its site.
     pub peers: BTreeSet<String>,
-    /// The ids of the clusters that it is ordered to replace.
-    pub promoted_from: Vec<String>,
+    /// The order in its declaration. A planned one to another cluster is its site's consent.
+    pub order: Option<PromotionOrder>,
+    /// Whether its declaration names backups for `default`.
+    pub restores_default: bool,
+}
+
+/// What an agent knows of a closed keyspace that follows another site's tenant.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum StandbyState {
+    /// It has the keys that a cluster has saved, up to a revision.
+    Loaded {
+        /// Its id.
+        cluster: String,
+        /// The revision.
+        through: Revision,
+    },
+    /// It could not serve.
+    Failed,
+}
+
+/// A cluster at one moment.
+#[derive(Clone, Copy, Debug)]
+pub struct ClusterView<'a> {
+    /// Who it is.
+    pub own: &'a OwnCluster,
+    /// `None` if its members have not listed their tenants. It must be older than the table that it changes.
+    pub list: Option<&'a TenantList>,
+    /// By the names of keyspaces.
+    pub standbys: &'a BTreeMap<String, StandbyState>,
+    /// Seconds since 1970.
+    pub now: u64,
 }
 
 /// What a location has beside the table.
@@ -45,17 +76,30 @@ pub struct LocationContents {
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-struct ClusterRecord {
+pub(super) struct ClusterRecord {
     /// Absent, as the next two, if only its backups are known.
     #[serde(skip_serializing_if = "Option::is_none")]
-    name: Option<String>,
+    pub(super) name: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    namespace: Option<String>,
+    pub(super) namespace: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     object: Option<String>,
-    creates_names: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) creates_names: bool,
+    /// Only in format 1.
+    #[serde(skip_serializing)]
     successor: Option<String>,
+    /// The planned order in its declaration.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) order: Option<PromotionOrder>,
+    /// The digests of the orders to it that have bound their tenants, oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) spent: Vec<String>,
+    /// Whether its `default` was born closed only because its site could not create names. It opens empty when that can.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) awaits_default: bool,
+    /// Until when it counts as following other sites.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    standby_until: Option<u64>,
 }
 
 /// A cluster that has had a tenant.
@@ -68,6 +112,8 @@ pub(super) struct Holder {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) enum HomeState {
+    /// It was born closed, for a restore or an import. So it never begins empty.
+    Importing,
     /// Its home has taken it over, and has not served it yet.
     Loading,
     Serving,
@@ -79,28 +125,68 @@ pub(super) enum HomeState {
     Purged,
 }
 
+fn is_zero(number: &u64) -> bool {
+    *number == 0
+}
+
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct Home {
     /// The last one is its home. Never empty.
     pub(super) holders: Vec<Holder>,
     pub(super) state: HomeState,
+    /// Rises whenever a promotion is forced, is ready, is undone or ends. A keyspace is closed for one generation.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) generation: u64,
+    /// The generation in which a home has last begun to serve it.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) served: u64,
+    /// The ids of the clusters that must not serve it, because a promotion has taken it from their site.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) former: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) promotion: Option<HomePromotion>,
+    /// The last revision of the home that has handed it over. No earlier state of it may serve.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) handed_over_at: Option<i64>,
+    /// Whether its last promotion was a planned one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_consented: bool,
 }
 
 impl Home {
-    fn new(cluster: &str, uid: &str, state: HomeState) -> Self {
+    pub(super) fn new(cluster: &str, uid: &str, state: HomeState) -> Self {
         let (cluster, uid) = (cluster.to_owned(), uid.to_owned());
         Self {
             holders: vec![Holder { cluster, uid }],
             state,
+            generation: 0,
+            served: 0,
+            former: BTreeSet::new(),
+            promotion: None,
+            handed_over_at: None,
+            is_consented: false,
         }
     }
 
-    fn cluster(&self) -> &str {
+    pub(super) fn cluster(&self) -> &str {
         self.holders.last().map_or("", |holder| &holder.cluster)
     }
 
-    fn uid(&self) -> &str {
+    /// Its home, or the cluster to whose site it is forced.
+    pub(super) fn heir(&self) -> &str {
+        match &self.promotion {
+            Some(HomePromotion::Forced { to }) => to,
+            Some(HomePromotion::Planned { .. }) | None => self.cluster(),
+        }
+    }
+
+    pub(super) fn uid(&self) -> &str {
         self.holders.last().map_or("", |holder| &holder.uid)
+    }
+
+    pub(super) fn end_promotion(&mut self) {
+        (self.promotion, self.generation) = (None, self.generation + 1);
     }
 
     fn pass_to(&mut self, cluster: &str, uid: &str) {
@@ -117,14 +203,17 @@ impl Home {
 #[serde(rename_all = "camelCase")]
 pub struct HomeTable {
     format: u32,
-    /// The id of the cluster that has written the first version.
+    /// The id of the first cluster that could create names.
     pub(super) founder: Option<String>,
     pub(super) created_at: Option<u64>,
     pub(super) written_at: u64,
     /// By their ids.
-    clusters: BTreeMap<String, ClusterRecord>,
+    pub(super) clusters: BTreeMap<String, ClusterRecord>,
     /// By the names of their keyspaces, and `CLUSTER/default`.
-    tenants: BTreeMap<String, Home>,
+    pub(super) tenants: BTreeMap<String, Home>,
+    /// The planned promotion with which the right to create names passes on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) names_promotion: Option<HomePromotion>,
 }
 
 impl Default for HomeTable {
@@ -136,6 +225,7 @@ impl Default for HomeTable {
             written_at: 0,
             clusters: BTreeMap::new(),
             tenants: BTreeMap::new(),
+            names_promotion: None,
         }
     }
 }
@@ -148,7 +238,7 @@ impl OwnCluster {
     }
 
     /// A keyspace's name in the table.
-    fn key(&self, keyspace: &str) -> String {
+    pub(super) fn key(&self, keyspace: &str) -> String {
         match keyspace {
             DEFAULT_KEYSPACE => format!("{}/{keyspace}", self.name),
             _ => keyspace.to_owned(),
@@ -156,7 +246,7 @@ impl OwnCluster {
     }
 
     /// The reverse; `None` for another cluster's `default`.
-    fn keyspace<'k>(&self, key: &'k str) -> Option<&'k str> {
+    pub(super) fn keyspace<'k>(&self, key: &'k str) -> Option<&'k str> {
         match key.split_once('/') {
             Some((cluster, keyspace)) => (cluster == self.name).then_some(keyspace),
             None => Some(key),
@@ -164,11 +254,31 @@ impl OwnCluster {
     }
 }
 
-fn is_live(tenant: &TenantInfo) -> bool {
+pub(super) fn is_live(tenant: &TenantInfo) -> bool {
     tenant.phase == TenantPhase::Live && !tenant.temporary
 }
 
 impl HomeTable {
+    /// In format 1, all tenants of a cluster are promoted together, to its successor.
+    pub(super) fn migrated(mut self) -> Self {
+        let taken = self
+            .clusters
+            .iter_mut()
+            .filter_map(|(id, cluster)| Some((id.clone(), cluster.successor.take()?)));
+        let successors = BTreeMap::from_iter(taken);
+        for home in self.tenants.values_mut() {
+            let line = std::iter::successors(Some(home.cluster().to_owned()), |id| successors.get(id).cloned());
+            let line = Vec::from_iter(line.take(successors.len() + 1));
+            let passed = home.holders.iter().map(|holder| &holder.cluster).chain(&line);
+            home.former
+                .extend(passed.filter(|id| successors.contains_key(*id)).cloned());
+            if let [_, .., heir] = &line[..] {
+                home.promotion = Some(HomePromotion::Forced { to: heir.clone() });
+            }
+        }
+        Self { format: FORMAT, ..self }
+    }
+
     pub(super) fn knows(&self, cluster: &str) -> bool {
         self.clusters.contains_key(cluster)
     }
@@ -185,76 +295,80 @@ impl HomeTable {
         self.home(own, DEFAULT_KEYSPACE).is_some()
     }
 
-    /// The UID of a tenant that the cluster has taken over, and is still to load. `default` keeps the one that it has.
+    /// Whether a promotion has taken a keyspace from a cluster, so that what it saves of that counts no more.
     #[must_use]
-    pub fn taken_uid(&self, own: &OwnCluster, keyspace: &str) -> Option<&str> {
-        let home = self.home(own, keyspace).filter(|home| home.state != HomeState::Purged);
-        home.filter(|home| self.is_own(own, home.cluster())).map(Home::uid)
+    pub fn has_lost(&self, cluster: &str, keyspace: &str) -> bool {
+        let record = self.clusters.get(cluster).cloned().unwrap_or_default();
+        let known = OwnCluster {
+            id: cluster.to_owned(),
+            name: record.name.unwrap_or_default(),
+            object: record.object.unwrap_or_default(),
+            ..OwnCluster::default()
+        };
+        self.home(&known, keyspace)
+            .is_some_and(|home| self.is_former(&known, home))
+    }
+
+    /// Whether any cluster follows another's tenants at this time.
+    #[must_use]
+    pub fn has_standby(&self, now: u64) -> bool {
+        self.clusters.values().any(|cluster| cluster.standby_until > Some(now))
     }
 
     fn object(&self, cluster: &str) -> Option<&String> {
         self.clusters.get(cluster)?.object.as_ref()
     }
 
-    fn successor(&self, cluster: &str) -> Option<&str> {
-        self.clusters.get(cluster)?.successor.as_deref()
-    }
-
-    fn is_own(&self, own: &OwnCluster, cluster: &str) -> bool {
+    pub(super) fn is_own(&self, own: &OwnCluster, cluster: &str) -> bool {
         cluster == own.id || self.object(cluster) == Some(&own.object)
     }
 
-    fn is_at_site(&self, own: &OwnCluster, cluster: &str) -> bool {
+    pub(super) fn is_at_site(&self, own: &OwnCluster, cluster: &str) -> bool {
         self.is_own(own, cluster) || self.object(cluster).is_some_and(|object| own.peers.contains(object))
     }
 
-    /// The last of a cluster's successors, or itself.
-    fn heir<'a>(&'a self, cluster: &'a str) -> &'a str {
-        let line = std::iter::successors(Some(cluster), |cluster| self.successor(cluster));
-        line.take(self.clusters.len() + 1).last().unwrap_or(cluster)
+    pub(super) fn is_former(&self, own: &OwnCluster, home: &Home) -> bool {
+        home.state != HomeState::Purged && home.former.iter().any(|id| self.is_own(own, id))
     }
 
-    fn is_due(&self, own: &OwnCluster, home: &Home) -> bool {
-        self.successor(home.cluster()).is_some() && self.is_at_site(own, self.heir(home.cluster()))
+    /// Whether it is this site's by force, and no cluster has taken it yet.
+    pub(super) fn is_due(&self, own: &OwnCluster, home: &Home) -> bool {
+        matches!(&home.promotion, Some(HomePromotion::Forced { to }) if self.is_at_site(own, to))
     }
 
-    fn superseded_by(&self, own: &OwnCluster) -> Option<&str> {
-        let mut ids = self.clusters.keys().filter(|id| self.is_own(own, id));
-        ids.find_map(|id| self.successor(id))
-    }
-
-    fn site_creates_names(&self, own: &OwnCluster) -> bool {
+    pub(super) fn site_creates_names(&self, own: &OwnCluster) -> bool {
         let mut clusters = self.clusters.iter();
         clusters.any(|(id, cluster)| cluster.creates_names && self.is_at_site(own, id))
     }
 
-    /// The table with the cluster's order and its tenants. That of a superseded cluster changes nothing.
-    pub(super) fn updated(&self, own: &OwnCluster, list: Option<&TenantList>, contents: &LocationContents) -> Self {
-        let mut next = self.clone();
-        if self.superseded_by(own).is_some() {
-            return next;
-        }
+    /// The table with the cluster's order and its tenants.
+    pub(super) fn updated(&self, view: &ClusterView<'_>, contents: &LocationContents) -> Self {
+        let (mut next, ClusterView { own, list, now, .. }) = (self.clone(), *view);
         let serves = list.is_some_and(|list| list.named(DEFAULT_KEYSPACE).is_some_and(is_live));
         let is_new_location = contents.indexes.is_empty() && !contents.names.contains(DEFAULT_KEYSPACE);
-        let mut creates_names = self.site_creates_names(own) || !self.has_name_creator() && (serves || is_new_location);
-        for former in &own.promoted_from {
-            creates_names |= next.supersede(own, former, contents);
-        }
-        // A cluster that only waits leaves no trace.
-        if creates_names || list.is_some() || next != *self {
-            let record = ClusterRecord {
-                name: Some(own.name.clone()),
-                namespace: Some(own.namespace.clone()),
-                object: Some(own.object.clone()),
-                creates_names,
-                successor: None,
-            };
-            next.clusters.insert(own.id.clone(), record);
-        }
+        let creates_names = self.site_creates_names(own) || !self.has_name_creator() && (serves || is_new_location);
+        let is_unborn = !creates_names && !self.has_default(own) && !self.is_unrecorded(DEFAULT_KEYSPACE, contents);
+        let record = next.clusters.entry(own.id.clone()).or_default();
+        (record.name, record.namespace) = (Some(own.name.clone()), Some(own.namespace.clone()));
+        (record.object, record.creates_names) = (Some(own.object.clone()), creates_names);
+        record.awaits_default = (record.awaits_default || is_unborn) && !serves && !own.restores_default;
         if let Some(list) = list {
-            list.tenants
-                .iter()
-                .for_each(|tenant| next.record(own, tenant, contents));
+            let is_followed = |tenant: &TenantInfo| {
+                let home = self
+                    .home(own, &tenant.name)
+                    .filter(|_| tenant.phase == TenantPhase::Loading);
+                home.is_some_and(|home| home.state != HomeState::Purged && !self.is_at_site(own, home.heir()))
+            };
+            let recent = record.standby_until.filter(|until| *until > now + RENEWAL_SECONDS);
+            let until = recent.unwrap_or(now + 2 * RENEWAL_SECONDS);
+            record.standby_until = list.tenants.iter().any(is_followed).then_some(until);
+        }
+        next.follow_order(own, contents);
+        if let Some(list) = list {
+            for tenant in list.tenants.iter().filter(|tenant| !tenant.temporary) {
+                next.record(own, tenant, list.standbys.contains_key(&tenant.name), contents);
+                next.advance_promotion(view, tenant);
+            }
             next.record_departures(own, list, contents);
         }
         next.tenants
@@ -262,62 +376,65 @@ impl HomeTable {
         next
     }
 
-    /// Gives a cluster its successor, unless it has one. Returns whether the right to create names passes on.
-    fn supersede(&mut self, own: &OwnCluster, former: &str, contents: &LocationContents) -> bool {
-        if self.is_own(own, former) || self.successor(former).is_some() {
-            return false;
+    /// Makes the own cluster the home of a tenant that is promoted to its site.
+    pub(super) fn take_over(&self, own: &OwnCluster, home: &mut Home, tenant: &TenantInfo) {
+        let uid = if tenant.name == DEFAULT_KEYSPACE {
+            &tenant.uid
+        } else {
+            home.uid()
         }
-        if !self.knows(former) {
-            let Some(tenants) = contents.indexes.get(former) else {
-                return false;
-            };
-            for (name, uid) in tenants {
-                let home = Home::new(former, uid, HomeState::Serving);
-                self.tenants.entry(own.key(name)).or_insert(home);
-            }
+        .to_owned();
+        let is_kept = self.is_own(own, home.cluster()) && tenant.closure.is_some();
+        home.former.insert(home.cluster().to_owned());
+        home.former.retain(|id| !self.is_at_site(own, id));
+        home.pass_to(&own.id, &uid);
+        home.is_consented = home.planned().is_some();
+        home.end_promotion();
+        if matches!(home.state, HomeState::Serving | HomeState::Importing) && !is_kept {
+            home.state = HomeState::Loading;
         }
-        let is_unclaimed = !self.has_name_creator();
-        let record = self.clusters.entry(former.to_owned()).or_default();
-        record.successor = Some(own.id.clone());
-        let passes = record.creates_names || is_unclaimed;
-        if passes {
-            // The other clusters of this site take it again.
-            self.clusters.values_mut().for_each(|other| other.creates_names = false);
-        }
-        passes
     }
 
-    fn record(&mut self, own: &OwnCluster, tenant: &TenantInfo, contents: &LocationContents) {
+    fn record(&mut self, own: &OwnCluster, tenant: &TenantInfo, is_standby: bool, contents: &LocationContents) {
         let (key, is_default) = (own.key(&tenant.name), tenant.name == DEFAULT_KEYSPACE);
+        let is_closed = tenant.phase == TenantPhase::Loading;
         let known = self.tenants.get(&key).filter(|home| home.state != HomeState::Purged);
         let Some(mut home) = known.cloned() else {
+            let is_free = self.site_creates_names(own) && !self.is_unrecorded(&key, contents);
             // A `default` without a backup could be neither loaded nor deleted.
-            if is_live(tenant) && (!is_default || contents.is_default_saved) {
-                let born = Home::new(&own.id, &tenant.uid, HomeState::Serving);
-                self.tenants.insert(key, born);
-            }
+            let state = if is_live(tenant) && (!is_default || contents.is_default_saved) {
+                HomeState::Serving
+            } else if is_closed && is_free && !is_default && !is_standby && tenant.closure.is_none() {
+                HomeState::Importing
+            } else {
+                return;
+            };
+            self.tenants.insert(key, Home::new(&own.id, &tenant.uid, state));
             return;
         };
-        let (is_here, is_due) = (self.is_own(own, home.cluster()), self.is_due(own, &home));
         let is_same = home.uid() == tenant.uid;
-        let has_arrived = is_same && matches!(home.state, HomeState::Moved(_));
+        let may_serve = is_live(tenant) && !self.is_former(own, &home);
+        if self.is_due(own, &home) && (is_closed || is_live(tenant) && (may_serve || self.is_own(own, home.cluster())))
+        {
+            self.take_over(own, &mut home, tenant);
+        }
+        let is_here = self.is_own(own, home.heir());
+        let has_arrived = is_same && matches!(home.state, HomeState::Moved(_)) && may_serve;
         let is_gone = if is_same {
             tenant.phase == TenantPhase::Deleted
         } else {
             own.has_created_closed(tenant)
         };
-        if is_live(tenant) && (is_here || is_due || has_arrived) {
+        if is_live(tenant) && (is_here || has_arrived) {
             if !is_same && !is_default {
                 home.holders.clear();
             }
             home.pass_to(&own.id, &tenant.uid);
-            home.state = HomeState::Serving;
-        } else if tenant.phase == TenantPhase::Loading && !tenant.temporary && is_due {
-            let uid = if is_default { &tenant.uid } else { home.uid() }.to_owned();
-            home.pass_to(&own.id, &uid);
-            if home.state == HomeState::Serving {
-                home.state = HomeState::Loading;
+            if home.state != HomeState::Serving {
+                (home.state, home.served) = (HomeState::Serving, home.generation);
             }
+        } else if is_here && home.state == HomeState::Importing {
+            home = Home::new(&own.id, &tenant.uid, HomeState::Importing);
         } else if is_gone && is_here && home.state == HomeState::Serving {
             home.state = HomeState::Deleted;
         }
@@ -335,104 +452,25 @@ impl HomeTable {
         let purged = list.purged.iter().filter(|gone| !present.contains(&gone.uid));
         let purges = purged.map(|gone| (&gone.name, &gone.uid, HomeState::Purged));
         for (name, uid, state) in purges.chain(moves) {
-            let is_here = |home: &Home| self.is_own(own, home.cluster()) && home.uid() == uid;
+            // A promoted tenant's former home deletes only its own copy.
+            let is_told = |home: &Home| self.is_own(own, home.heir()) || matches!(state, HomeState::Moved(_));
+            let is_here = |home: &Home| self.is_own(own, home.cluster()) && home.uid() == uid && is_told(home);
             if self.tenants.get(name).is_some_and(is_here) {
                 self.tenants.entry(name.clone()).and_modify(|home| home.state = state);
             } else if !self.tenants.contains_key(name) && contents.names.contains(name) && list.named(name).is_none() {
                 self.tenants.insert(name.clone(), Home::new(&own.id, uid, state));
             }
         }
-        // A person has freed the name of a moved tenant.
+        // A person has freed the name of a moved tenant, or given an import up.
         let is_freed = |(name, home): &(&String, &Home)| {
-            let has_moved = matches!(home.state, HomeState::Moved(_)) && self.is_own(own, home.cluster());
-            let was_taken_over = home.holders.iter().any(|one| self.successor(&one.cluster).is_some());
-            has_moved && !was_taken_over && list.departure(name).is_none() && list.named(name).is_none()
+            let has_moved = matches!(home.state, HomeState::Moved(_)) && home.former.is_empty();
+            let has_no_keys = has_moved || home.state == HomeState::Importing;
+            has_no_keys && self.is_own(own, home.heir()) && list.departure(name).is_none() && list.named(name).is_none()
         };
         for name in Vec::from_iter(self.tenants.iter().filter(is_freed).map(|(name, _)| name.clone())) {
             self.tenants
                 .entry(name)
                 .and_modify(|home| home.state = HomeState::Purged);
-        }
-    }
-
-    fn standing(&self, own: &OwnCluster, home: &Home, tenant: Option<&TenantInfo>, is_listed: bool) -> NameStanding {
-        let (cluster, serves) = (home.cluster(), tenant.is_some_and(is_live));
-        let (is_here, heir) = (self.is_own(own, cluster), self.heir(cluster));
-        let is_closed =
-            tenant.is_none_or(|tenant| matches!(tenant.phase, TenantPhase::Loading | TenantPhase::Creating));
-        let is_present = home.state == HomeState::Serving && (tenant.is_some() || !is_listed);
-        if is_here && (is_present || !is_closed) {
-            return NameStanding::Here;
-        }
-        if is_here || self.is_due(own, home) {
-            if home.state == HomeState::Deleted || home.state == HomeState::Serving && is_here {
-                return NameStanding::Unloadable(format!(
-                    "tenant {} was deleted, or is gone from its home",
-                    home.uid()
-                ));
-            }
-            return NameStanding::Due(None);
-        }
-        let peer = self.clusters.get(cluster).and_then(|record| record.name.clone());
-        let peer = peer.filter(|_| heir == cluster && self.is_at_site(own, cluster));
-        // Its former home records the move in a moment.
-        let has_arrived = peer.is_some() && tenant.is_some_and(|tenant| tenant.uid == home.uid());
-        match peer {
-            _ if serves && !has_arrived => NameStanding::Conflict(heir.to_owned()),
-            Some(peer) => NameStanding::Peer(peer),
-            None => NameStanding::Elsewhere(heir.to_owned()),
-        }
-    }
-
-    fn other_homes(&self, own: &OwnCluster, contents: &LocationContents) -> Vec<OtherHome> {
-        let mut counts = BTreeMap::<&str, usize>::new();
-        let creators = self.clusters.iter().filter(|(_, cluster)| cluster.creates_names);
-        if !self.site_creates_names(own) {
-            counts.extend(creators.map(|(id, _)| (id.as_str(), 0)));
-        }
-        let unrecorded = contents.indexes.iter().filter(|(id, _)| !self.knows(id));
-        counts.extend(unrecorded.map(|(id, tenants)| (id.as_str(), tenants.len())));
-        for home in self.tenants.values().filter(|home| home.state != HomeState::Purged) {
-            *counts.entry(self.heir(home.cluster())).or_default() += 1;
-        }
-        counts.retain(|id, _| !self.is_at_site(own, id));
-        let title =
-            |cluster: &ClusterRecord| Some(format!("{}/{}", cluster.namespace.as_ref()?, cluster.name.as_ref()?));
-        let other = |(id, keyspaces): (&str, usize)| OtherHome {
-            cluster: id.to_owned(),
-            name: self.clusters.get(id).and_then(title),
-            keyspaces,
-            saved_until: None,
-        };
-        counts.into_iter().map(other).collect()
-    }
-
-    /// What it means for a cluster.
-    #[must_use]
-    pub fn report(&self, own: &OwnCluster, list: Option<&TenantList>, contents: &LocationContents) -> HomeReport {
-        let creates_names = self.site_creates_names(own);
-        let is_indexed = |name: &String| contents.indexes.values().any(|tenants| tenants.contains_key(name));
-        // The `default` of a further cluster has nothing to do with the others' backups.
-        let is_meant = |name: &String| name != DEFAULT_KEYSPACE || !self.has_name_creator();
-        let unrecorded = contents.names.iter();
-        let unrecorded =
-            unrecorded.filter(|name| is_meant(name) && !is_indexed(name) && !self.tenants.contains_key(*name));
-        let mut names = BTreeMap::from_iter(unrecorded.map(|name| (name.clone(), NameStanding::Unrecorded)));
-        let listed = BTreeMap::from_iter(list.iter().flat_map(|list| &list.tenants).map(|one| (&*one.name, one)));
-        for (key, home) in self.tenants.iter().filter(|(_, home)| home.state != HomeState::Purged) {
-            if let Some(keyspace) = own.keyspace(key) {
-                let standing = self.standing(own, home, listed.get(keyspace).copied(), list.is_some());
-                names.insert(keyspace.to_owned(), standing);
-            }
-        }
-        HomeReport {
-            age_seconds: None,
-            failure: None,
-            created_at: self.created_at,
-            superseded_by: self.superseded_by(own).map(str::to_owned),
-            creates_names,
-            names,
-            other_homes: self.other_homes(own, contents),
         }
     }
 }

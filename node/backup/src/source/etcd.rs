@@ -180,23 +180,7 @@ impl EtcdSource {
         let Change::Delete { key, revision } = change else {
             return false;
         };
-        matches!(self.get(key.clone(), Revision(revision.0 - 1)).await, Ok(Some(row)) if row.lease != 0)
-    }
-
-    /// A key as it was at a revision.
-    pub(crate) async fn get(&self, key: Bytes, at: Revision) -> Result<Option<Row>, BackupError> {
-        let answer = self
-            .range(&RangeRequest {
-                key,
-                revision: at.0,
-                ..RangeRequest::default()
-            })
-            .await;
-        Ok(answer
-            .map_err(|status| refusal(&self.calls, &status, at))?
-            .kvs
-            .pop()
-            .map(row))
+        matches!(self.row(key.clone(), Revision(revision.0 - 1)).await, Ok(Some(row)) if row.lease != 0)
     }
 
     /// Reads as a user from now on, for a server that has users.
@@ -534,6 +518,21 @@ impl Source for EtcdSource {
                 }
             }
         }
+    }
+
+    async fn row(&self, key: Bytes, at: Revision) -> Result<Option<Row>, BackupError> {
+        let answer = self
+            .range(&RangeRequest {
+                key,
+                revision: at.0,
+                ..RangeRequest::default()
+            })
+            .await;
+        Ok(answer
+            .map_err(|status| refusal(&self.calls, &status, at))?
+            .kvs
+            .pop()
+            .map(row))
     }
 
     fn lost_keys(&self) -> Vec<Bytes> {

@@ -24,7 +24,7 @@ pub const ENDED_TTL: i64 = 1;
 ///
 /// 1. [`Source::head`] gives the revision to read at.
 /// 2. [`Source::leases`], before the keys: keys may have any of them.
-/// 3. [`Source::page`], until there are no more. A compaction may overtake a long read: `Compacted`, begin again.
+/// 3. [`Source::page`], until there are no more. A compaction may overtake a long read: `Compacted`.
 /// 4. [`Source::changes`] after that revision.
 #[async_trait]
 pub trait Source: Send + Sync {
@@ -49,6 +49,9 @@ pub trait Source: Send + Sync {
     /// The next keys at a revision, in their order: those after a key, or the first ones. A page has about
     /// [`BATCH_BYTES`](crate::BATCH_BYTES).
     async fn page(&self, at: Revision, after: Option<&Bytes>) -> Result<Page, BackupError>;
+
+    /// A key as it was at a revision.
+    async fn row(&self, key: Bytes, at: Revision) -> Result<Option<Row>, BackupError>;
 
     /// Whether it is one prefix of a server, whose revision also rises with the writes of others.
     fn is_shared(&self) -> bool {

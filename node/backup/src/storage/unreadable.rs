@@ -12,15 +12,23 @@ pub struct UnreadableBackup {
     pub(crate) error: BackupError,
 }
 
+/// What the name of a backup's folder says.
+pub(crate) fn named_content(folder: &str) -> Option<Content> {
+    let name = folder.rsplit('/').next()?;
+    let numbers: Vec<i64> = name
+        .split('-')
+        .map(|number| number.parse().ok())
+        .collect::<Option<_>>()?;
+    match numbers[..] {
+        [] => None,
+        [revision] => Some(Content::Full { revision }),
+        [after, through, ..] => Some(Content::Changes { after, through }),
+    }
+}
+
 impl UnreadableBackup {
     pub(super) fn new(folder: &str, error: BackupError) -> Self {
-        let name = folder.rsplit('/').next().unwrap_or_default();
-        let numbers: Result<Vec<i64>, _> = name.split('-').map(str::parse).collect();
-        let content = match numbers.unwrap_or_default()[..] {
-            [] => None,
-            [revision] => Some(Content::Full { revision }),
-            [after, through, ..] => Some(Content::Changes { after, through }),
-        };
+        let content = named_content(folder);
         Self { content, error }
     }
 

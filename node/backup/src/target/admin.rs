@@ -2,8 +2,9 @@
 
 use super::members::{Members, STALE_TIME, describe};
 use crate::BackupError;
+use althing_admin::closure::{CLOSURE_PATH, Closure, ClosureRequest};
 use althing_admin::load::UsersAnswer;
-use althing_admin::tenants::{self, KeyspaceQuery, Order, TenantList};
+use althing_admin::tenants::{self, KeyspaceQuery, Order, TenantInfo, TenantList};
 use althing_admin::{KeyspaceList, KeyspaceRequest, KeyspaceState, KeyspaceStatus, paths};
 use bytes::Bytes;
 use serde::Serialize;
@@ -121,6 +122,18 @@ impl AdminTarget {
         let path = query.path(&self.keyspace);
         let answer = self.call(http::Method::PUT, &path, &json(&request)).await?;
         serde_json::from_slice(&answer).map_err(|error| self.failed(error))
+    }
+
+    /// Takes a step of the keyspace's closure. Returns that as it is now.
+    ///
+    /// # Errors
+    /// If the members refuse.
+    pub async fn closure(&self, request: ClosureRequest) -> Result<Option<Closure>, BackupError> {
+        let answer = self
+            .call(http::Method::POST, &self.path(CLOSURE_PATH), &json(&request))
+            .await?;
+        let tenant: TenantInfo = serde_json::from_slice(&answer).map_err(|error| self.failed(error))?;
+        Ok(tenant.closure)
     }
 
     /// Has a frozen keyspace take writes again.

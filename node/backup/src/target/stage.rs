@@ -10,7 +10,7 @@ use crate::{BackupError, Change, LeaseId, LoadBatch, Revision, Row, Users};
 use althing_admin::load::UsersAnswer;
 use althing_admin::migration::{PREPARATION_PATH, PreparationAction};
 use althing_admin::staging::{
-    self, CompactRequest, EndRequest, FreezeRequest, LoadPhase, StageRequest, StagedLoad, SwapRequest,
+    self, CompactRequest, EndRequest, FreezeRequest, LoadCheckpoint, LoadPhase, StageRequest, StagedLoad, SwapRequest,
 };
 use althing_admin::{ProblemReason, paths};
 use althing_kv::load::revision_after;
@@ -119,6 +119,9 @@ impl Stage {
         let mut state = self.state();
         state.has_order = request.order.is_some();
         state.quota = quota.filter(|quota| *quota > 0);
+        if request.standby_of.is_some() {
+            return Ok(load);
+        }
         state.renewals.spawn(async move {
             loop {
                 tokio::time::sleep(RENEW_INTERVAL).await;
@@ -147,13 +150,25 @@ impl Stage {
         self.post(staging::LOADS_PATH, json(request)).await.map(drop)
     }
 
-    /// Takes up the prepared load of this id, whose mover is gone.
+    /// Takes up the prepared load or the standby of this id, whose program is gone.
     ///
     /// # Errors
     /// If the members refuse.
     pub async fn adopt(&self, id: u32) -> Result<StagedLoad, BackupError> {
         let path = staging::LOAD_PATH.replace("{id}", &id.to_string());
         self.update(&self.target.call(Method::PUT, &path, &Bytes::new()).await?)
+    }
+
+    /// Records that a standby has all changes up to a revision; 0 only asks. Returns its newest checkpoint.
+    ///
+    /// # Errors
+    /// If it is gone, or has ended.
+    pub async fn checkpoint(&self, Revision(revision): Revision) -> Result<Revision, BackupError> {
+        let answer = self
+            .post(staging::CHECKPOINT_PATH, json(&LoadCheckpoint { revision }))
+            .await?;
+        let newest: LoadCheckpoint = serde_json::from_slice(&answer).map_err(|error| self.target.failed(error))?;
+        Ok(Revision(newest.revision))
     }
 
     /// Has the members cancel it if it exceeds the keyspace's quota.

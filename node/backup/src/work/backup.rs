@@ -2,6 +2,7 @@
 
 mod follower;
 mod merge;
+mod pinned_reader;
 mod segment;
 mod succession;
 mod turns;
@@ -11,6 +12,7 @@ pub use follower::{FollowerPosition, Rhythm};
 pub(crate) use succession::is_successor;
 pub use turns::FullBackupTurns;
 
+use self::pinned_reader::PinnedReader;
 use self::segment::{End, Segment};
 use self::succession::{check_order, check_successor, is_saved_last};
 use super::{Leases, Progress, Report};
@@ -27,8 +29,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::time::Instant;
 
-/// How often all keys are read from the beginning because a compaction has overtaken the reader. Kubernetes compacts every
-/// five minutes, so a keyspace that takes longer fails each time, and longer history helps.
+/// How often all keys are read from the beginning because a compaction has overtaken both the reader and its watch.
 const TRIES_MAX: u32 = 3;
 /// Seconds after which a backup without a manifest counts as interrupted, if nothing was added to it. One that is being
 /// written gets an object every few seconds.
@@ -90,6 +91,13 @@ impl Stored {
             .cloned()
     }
 
+    /// The writer that has saved the newest revision.
+    #[must_use]
+    pub fn last_writer(&self) -> Option<Writer> {
+        let newest = self.own.iter().max_by_key(|backup| catalog::order(backup));
+        newest?.writer().cloned()
+    }
+
     fn of(&self, writer: &Writer) -> Vec<&Manifest> {
         self.own.iter().filter(|backup| writer.has_written(backup)).collect()
     }
@@ -124,27 +132,37 @@ impl Backups<'_> {
     pub async fn full(&self, stored: &mut Stored) -> Result<Manifest, BackupError> {
         let mut tries = 1;
         loop {
-            let head = self.source.head().await?;
-            let mut tenant = self.tenant.cloned();
-            if let Some(tenant) = &mut tenant {
-                // A keyspace forgets a move at its next rollback.
-                let earlier = moves::read(self.storage, self.keyspace, &stored.own).await?;
-                tenant.moves.extend(earlier);
-            }
-            let revision = head.revision.0;
-            let mut manifest = self.manifest(&head, Content::Full { revision }, self.format(tenant, false)?);
-            match self.write_keys(&head, stored, &mut manifest).await {
-                Err(BackupError::Compacted { .. }) if tries < TRIES_MAX => {
-                    self.storage.delete_objects(&manifest).await?;
-                    tries += 1;
-                }
-                written => {
-                    // The backup is there, whether or not the storage gives back the room of another one.
-                    drop(self.delete_interrupted(&stored.unfinished).await);
-                    return written;
-                }
+            match self.full_at(stored, &self.source.head().await?).await {
+                Err(BackupError::Compacted { .. }) if tries < TRIES_MAX => tries += 1,
+                written => return written,
             }
         }
+    }
+
+    /// As [`Backups::full`], at the revision of a head that has just been read.
+    async fn full_at(&self, stored: &mut Stored, head: &Head) -> Result<Manifest, BackupError> {
+        let content = Content::Full {
+            revision: head.revision.0,
+        };
+        let mut tenant = self.tenant.cloned();
+        if let Some(tenant) = &mut tenant {
+            // A keyspace forgets a move at its next rollback.
+            let earlier = moves::read(self.storage, self.keyspace, &stored.own).await?;
+            tenant.moves.extend(earlier);
+        }
+        let mut manifest = self.manifest(head, content, self.format(tenant, false)?);
+        let reader = PinnedReader::new(self.source, head.revision);
+        let written = tokio::select! {
+            written = self.write_keys(head, &reader, stored, &mut manifest) => written,
+            never = reader.follow() => match never {},
+        };
+        if matches!(written, Err(BackupError::Compacted { .. })) {
+            self.storage.delete_objects(&manifest).await?;
+        } else {
+            // The backup is there, whether or not the storage gives back the room of another one.
+            drop(self.delete_interrupted(&stored.unfinished).await);
+        }
+        written
     }
 
     /// Writes what has changed since the last backup, or all keys if there is none, it has another key, or its next
@@ -201,6 +219,22 @@ impl Backups<'_> {
         };
         self.catch_up(stored, &head, after, &mut *stream).await?;
         Ok(head.revision)
+    }
+
+    /// Has the writer's backups end with the revision that [`Backups::last_changes`] has returned, also if that has changed no key.
+    ///
+    /// # Errors
+    /// If the storage cannot be written.
+    pub async fn mark_end(&self, stored: &Stored, last: &Head) -> Result<(), BackupError> {
+        let Some(Revision(after)) = self.end(stored, last).filter(|end| *end < last.revision) else {
+            return Ok(());
+        };
+        let content = Content::Changes {
+            after,
+            through: last.revision.0,
+        };
+        let manifest = self.manifest(last, content, self.format(self.tenant.cloned(), false)?);
+        self.write_manifest(&manifest).await
     }
 
     async fn catch_up(
@@ -374,6 +408,7 @@ impl Backups<'_> {
     async fn write_keys(
         &self,
         head: &Head,
+        reader: &PinnedReader<'_>,
         stored: &mut Stored,
         manifest: &mut Manifest,
     ) -> Result<Manifest, BackupError> {
@@ -415,11 +450,10 @@ impl Backups<'_> {
             leases: leases.new_ones(live),
             changes: Vec::new(),
         };
-        let (mut last, mut more) = (None, true);
+        let mut more = true;
         while more {
-            let page = self.source.page(head.revision, last.as_ref()).await?;
+            let page = reader.page().await?;
             more = page.more;
-            last = page.rows.last().map(|row| row.key.clone()).or(last);
             let found = leases.batch(page.rows);
             progress.add(&found);
             batch.leases.extend(found.leases);

@@ -37,7 +37,7 @@ impl SourceFingerprint {
             return Ok(true);
         }
         let mut found = Checksum::default();
-        match source.get(self.key.clone(), at).await {
+        match source.row(self.key.clone(), at).await {
             // The watch finds out whether the import can go on.
             Err(BackupError::Compacted { .. }) => return Ok(false),
             row => row?.iter().for_each(|row| found.add(row)),

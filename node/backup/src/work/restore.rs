@@ -1,5 +1,9 @@
 //! Loads a keyspace from its backups.
 
+mod standby;
+
+pub use standby::{NewestState, StandbyPosition};
+
 use super::survivors::Survivors;
 use super::{Clients, Progress, Report, load, load_users};
 use crate::catalog::{Point, RestorePlan, check_no_gap, made, plan_restore, plan_with_keys};
@@ -281,6 +285,52 @@ impl Restore<'_> {
         Ok(survivors)
     }
 
+    /// Loads the plan's objects after the one numbered `done`: all their changes, or only the `survivors`. `note` is told of each.
+    async fn load_keys(
+        &self,
+        plan: &RestorePlan<'_>,
+        done: Option<usize>,
+        mut survivors: Option<&mut Survivors>,
+        target: &dyn Target,
+        note: &(dyn Fn(String) + Sync),
+    ) -> Result<Progress, BackupError> {
+        let surviving = survivors.as_deref().map(Survivors::batches).unwrap_or_default();
+        let mut progress = Progress::default();
+        let mut times = BTreeMap::new();
+        for (number, (part, object)) in Vec::from_iter(plan.objects()).into_iter().enumerate() {
+            // After an interruption, loaded objects are read again for their leases and the checksum.
+            let is_loaded = done.is_some_and(|done| number <= done);
+            let batch = match &mut survivors {
+                Some(survivors) if number < plan.full.objects.len() => {
+                    survivors.of_full(self.read(part, object).await?, &self.prefix)
+                }
+                Some(survivors) if surviving.contains(&number) => {
+                    survivors.of_changes(number, self.read(part, object).await?)
+                }
+                None if !is_loaded || may_have_times(part, object) => {
+                    let mut batch = self.read(part, object).await?;
+                    keep_times(&mut times, &mut batch.leases);
+                    batch
+                        .changes
+                        .retain(|change| change.revision() <= plan.through && change.key().starts_with(&self.prefix));
+                    batch
+                }
+                Some(_) | None => continue,
+            };
+            if is_loaded {
+                continue;
+            }
+            progress.through = part.content.through().min(plan.through);
+            load(target, batch, &mut progress).await?;
+            (self.report)(progress);
+            note(path(part, object));
+        }
+        if let Some(survivors) = &survivors {
+            load(target, survivors.keyless_leases(), &mut progress).await?;
+        }
+        Ok(progress)
+    }
+
     /// Restores a point, or goes on where a restore was interrupted. Also returns the id of the cluster whose backups it has taken.
     ///
     /// # Errors
@@ -340,9 +390,8 @@ impl Restore<'_> {
             }
         };
         let plan = plan_with_keys(&manifests, point, self.keys)?;
-        let objects = Vec::from_iter(plan.objects());
         let last = place.map(|place| place.last).unwrap_or_default();
-        let done = objects.iter().position(|(part, object)| path(part, object) == last);
+        let done = plan.objects().position(|(part, object)| path(part, object) == last);
         let note = |last: String| {
             (self.note)(&RestorePosition {
                 full: plan.full.folder(),
@@ -359,42 +408,9 @@ impl Restore<'_> {
         } else {
             None
         };
-        let surviving = survivors.as_ref().map(Survivors::batches).unwrap_or_default();
         let clients = load_users(target, users.as_ref()).await?;
         note(last);
-        let mut progress = Progress::default();
-        let mut times = BTreeMap::new();
-        for (number, (part, object)) in objects.into_iter().enumerate() {
-            // After an interruption, loaded objects are read again for their leases and the checksum.
-            let is_loaded = done.is_some_and(|done| number <= done);
-            let batch = match &mut survivors {
-                Some(survivors) if number < plan.full.objects.len() => {
-                    survivors.of_full(self.read(part, object).await?, &self.prefix)
-                }
-                Some(survivors) if surviving.contains(&number) => {
-                    survivors.of_changes(number, self.read(part, object).await?)
-                }
-                None if !is_loaded || may_have_times(part, object) => {
-                    let mut batch = self.read(part, object).await?;
-                    keep_times(&mut times, &mut batch.leases);
-                    batch
-                        .changes
-                        .retain(|change| change.revision() <= plan.through && change.key().starts_with(&self.prefix));
-                    batch
-                }
-                Some(_) | None => continue,
-            };
-            if is_loaded {
-                continue;
-            }
-            progress.through = part.content.through().min(plan.through);
-            load(target, batch, &mut progress).await?;
-            (self.report)(progress);
-            note(path(part, object));
-        }
-        if let Some(survivors) = &survivors {
-            load(target, survivors.keyless_leases(), &mut progress).await?;
-        }
+        let progress = self.load_keys(&plan, done, survivors.as_mut(), target, &note).await?;
         let newest = newest.max(options.replaced).unwrap_or(plan.through);
         let now = options.now.or_else(|| SystemTime::UNIX_EPOCH.elapsed().ok());
         let revision = revision_after(newest, now.unwrap_or_default());

@@ -36,6 +36,7 @@ mod histories;
 mod homes;
 mod merged_segments;
 mod saved_users;
+mod standbys;
 mod successors;
 mod tenants;
 mod times;
@@ -144,10 +145,12 @@ struct History {
     told: Option<i64>,
     /// The last revision that a watch has got.
     sent: i64,
-    /// Pages wait while it holds.
-    is_stalled: bool,
-    /// How often the revision was asked for meanwhile.
-    stalled_heads: u32,
+    /// So many pages are read until the next one waits; `None`: all.
+    pages_left: Option<u32>,
+    /// How often each watch has said that it has all changes.
+    idle_polls: Vec<u32>,
+    /// Whether a watch fails whose next change is compacted.
+    cancels_watches: bool,
     /// Tells clusters apart.
     cluster: u64,
     /// The id of a cluster that takes the address when the users are read next.
@@ -224,8 +227,7 @@ impl Etcd {
 #[async_trait]
 impl Source for Etcd {
     async fn head(&self) -> Result<Head, BackupError> {
-        let mut history = self.0.lock();
-        history.stalled_heads += u32::from(history.is_stalled);
+        let history = self.0.lock();
         Ok(Head {
             cluster: format!("{:016x}", history.cluster),
             keyspace_id: history.keyspace_id,
@@ -239,10 +241,11 @@ impl Source for Etcd {
     }
 
     async fn page(&self, at: Revision, after: Option<&Bytes>) -> Result<Page, BackupError> {
-        while self.0.lock().is_stalled {
+        while self.0.lock().pages_left == Some(0) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         let mut history = self.0.lock();
+        history.pages_left = history.pages_left.map(|left| left - 1);
         if history.busy > 0 {
             history.busy -= 1;
             let busy = history.busy;
@@ -266,8 +269,19 @@ impl Source for Etcd {
         Ok(Page { rows, more })
     }
 
+    async fn row(&self, key: Bytes, at: Revision) -> Result<Option<Row>, BackupError> {
+        let history = self.0.lock();
+        let is_kept = at.0 >= history.compacted;
+        is_kept
+            .then(|| history.at(at).remove(&key))
+            .ok_or(BackupError::Compacted { after: at })
+    }
+
     async fn changes(&self, after: Revision) -> Result<Box<dyn ChangeStream>, BackupError> {
+        let mut history = self.0.lock();
+        history.idle_polls.push(0);
         Ok(Box::new(Watch {
+            number: history.idle_polls.len() - 1,
             etcd: self.clone(),
             through: after,
             has_lease: false,
@@ -284,6 +298,7 @@ impl Source for Etcd {
 }
 
 struct Watch {
+    number: usize,
     etcd: Etcd,
     through: Revision,
     /// Whether the caller has the lease.
@@ -295,6 +310,14 @@ impl ChangeStream for Watch {
     async fn next(&mut self) -> Result<Changes, BackupError> {
         tokio::task::yield_now().await;
         let mut history = self.etcd.0.lock();
+        if history.cancels_watches && self.through.0 < history.compacted {
+            return Err(BackupError::Compacted { after: self.through });
+        }
+        let is_idle = self.through.0 >= history.head();
+        // The history may have been replaced.
+        if let Some(polls) = history.idle_polls.get_mut(self.number) {
+            *polls += u32::from(is_idle);
+        }
         let told = Revision(history.told.unwrap_or(i64::MAX));
         let mut changes = history.changes.iter();
         let next = changes.find(|change| change.revision() > self.through && change.revision() <= told);
@@ -441,15 +464,17 @@ async fn an_interrupted_import_goes_on_and_misses_no_deletion() {
 
 #[tokio::test]
 async fn a_member_that_stays_behind_ends_the_wait_for_what_its_keyspace_has() {
-    let mut watch = Watch {
-        etcd: Etcd::new(2),
-        through: Revision(1),
-        has_lease: false,
-    };
+    let mut watch = Etcd::new(2).changes(Revision(1)).await.unwrap();
     let (short, long) = (Duration::from_millis(20), Duration::from_secs(60));
-    assert_eq!(newer(&mut watch, Revision(1), long).await.unwrap().through, Revision(2));
-    assert_eq!(newer(&mut watch, Revision(2), long).await.unwrap().through, Revision(3));
-    let stuck = newer(&mut watch, Revision(3), short).await.unwrap_err().to_string();
+    assert_eq!(
+        newer(watch.as_mut(), Revision(1), long).await.unwrap().through,
+        Revision(2)
+    );
+    assert_eq!(
+        newer(watch.as_mut(), Revision(2), long).await.unwrap().through,
+        Revision(3)
+    );
+    let stuck = newer(watch.as_mut(), Revision(3), short).await.unwrap_err().to_string();
     assert!(stuck.contains("more after revision 3"), "{stuck}");
 }
 

@@ -25,15 +25,15 @@ impl<P: Platform> KeyspaceRouter<P> {
         self.seal_routes(table.shards(), operation).await
     }
 
-    /// Closes the shards that an operation has frozen. They take no write in between.
+    /// Closes the shards that an operation has frozen. They take no write in between. Returns their newest revision.
     ///
     /// # Errors
     /// If one does not respond, or lacks that freeze. The call can be repeated.
-    pub async fn close_frozen(&self, table: &RouteTable, operation: u64) -> Result<(), KeyspaceError> {
+    pub async fn close_frozen(&self, table: &RouteTable, operation: u64) -> Result<Revision, KeyspaceError> {
         let close = Command::Shard(ShardCommand::Seal {
             operation: operation | CLOSE_FROZEN_BIT,
         });
-        self.tell_each(table.shards(), close).await.map(drop)
+        self.tell_each(table.shards(), close).await
     }
 
     async fn seal_routes(&self, routes: &[Route], operation: u64) -> Result<Revision, KeyspaceError> {

@@ -222,7 +222,11 @@ impl<P: Platform> KeyspaceRouter<P> {
     }
 
     /// Lets shards know of the load. Returns the revision of each; `None` if it serves, and goes on serving.
-    async fn begin_at(&self, routes: &[Route], retry: &RetryState) -> Result<Vec<Option<Revision>>, KeyspaceError> {
+    pub(super) async fn begin_at(
+        &self,
+        routes: &[Route],
+        retry: &RetryState,
+    ) -> Result<Vec<Option<Revision>>, KeyspaceError> {
         let mut revisions = Vec::with_capacity(routes.len());
         for some in routes.chunks(SHARDS_AT_ONCE) {
             let mut begun = Vec::new();

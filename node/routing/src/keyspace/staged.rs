@@ -1,15 +1,19 @@
 //! What only a staged load does to its shards. The map keeps clients and lessors away from them until the swap, so they can end
 //! their load before it, and be read.
 
-use super::load::{map_failure, repeatable};
+use super::load::{SHARDS_AT_ONCE, map_failure, repeatable};
 use super::{KeyspaceRouter, route_of, terms, unroutable};
 use crate::platform::Platform;
 use crate::request_layer::RequestLayer;
+use crate::rpc::retry::RetryState;
 use crate::scheduler::Scheduler;
-use althing_shard::map::KeyspaceId;
+use althing_shard::map::{KeyspaceId, Route};
 use althing_shard::route::{Plan, ReadConsistency, Request, plan};
-use althing_store::ops::{Command, KeyRange, Range, RangeResult, Revision, ShardCommand};
-use althing_store::{KeyspaceError, LOAD_GOES_ON};
+use althing_store::ops::{
+    Command, KeyRange, OpError, OpResult, Range, RangeResult, Revision, ShardCommand, ShardResult,
+};
+use althing_store::{KeyspaceError, LOAD_CHECKPOINT, LOAD_GOES_ON};
+use futures::future::try_join_all;
 
 impl<P: Platform> KeyspaceRouter<P> {
     /// A staged keyspace, for its loader.
@@ -38,6 +42,49 @@ impl<P: Platform> KeyspaceRouter<P> {
                 Err(failure) => self.again(repeatable(failure), &mut retry).await?,
             }
         }
+    }
+
+    /// Records that all changes up to a revision are loaded, and returns the last such revision that all shards have; 0 only asks.
+    ///
+    /// # Errors
+    /// `NotLoading` if the load has ended; otherwise as of any command, after all tries.
+    pub async fn checkpoint_load(&self, through: Revision) -> Result<Revision, KeyspaceError> {
+        let mut retry = self.retry_state();
+        loop {
+            let table = self.loading(&mut retry).await?;
+            match self.checkpoint_at(table.shards(), through, &retry).await {
+                Ok(common) => return Ok(common),
+                Err(failure) => self.again(repeatable(failure), &mut retry).await?,
+            }
+        }
+    }
+
+    async fn checkpoint_at(
+        &self,
+        routes: &[Route],
+        through: Revision,
+        retry: &RetryState,
+    ) -> Result<Revision, KeyspaceError> {
+        let checkpoint = Command::Shard(ShardCommand::Loaded {
+            revision: LOAD_CHECKPOINT,
+            compacted: through,
+        });
+        // A shard without any loaded key may not know of the load.
+        self.begin_at(routes, retry).await?;
+        let mut common = Revision(i64::MAX);
+        for some in routes.chunks(SHARDS_AT_ONCE) {
+            let mut told = Vec::new();
+            for route in some {
+                told.push(self.load_at(route, checkpoint.clone(), retry));
+            }
+            for answer in try_join_all(told).await? {
+                let Ok(OpResult::Shard(ShardResult::Checkpoint { through })) = answer.result else {
+                    return Err(OpError::NotLoading.into());
+                };
+                common = common.min(through);
+            }
+        }
+        Ok(common)
     }
 
     /// About so many bytes of the first keys, as they are loaded so far. The caller loads nothing meanwhile.

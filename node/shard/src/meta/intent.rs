@@ -345,9 +345,11 @@ impl MetaState {
             history: KeyspaceHistory::new(spec.history, inherited.unwrap_or_default()),
             state: present.map_or(KeyspaceState::Creating, |(_, record)| record.state),
         };
+        // Loads and replaced keyspaces have names that no request can give.
+        let named = self.keyspaces.values().filter(|record| !record.name.starts_with('_'));
         match present {
             Some((id, record)) => change_keyspace(self, id, record, wanted),
-            None if self.keyspaces.len() >= KEYSPACES_MAX => Err(invalid(
+            None if named.count() >= KEYSPACES_MAX => Err(invalid(
                 "name",
                 format!("there are {KEYSPACES_MAX} keyspaces, which is the most; drop one first"),
             )),

@@ -327,6 +327,21 @@ impl LeaseChanges {
         keys
     }
 
+    /// The leases that no key has, here or by the home's record at another shard.
+    pub(super) fn keyless(&self, base: &Leases) -> BTreeSet<LeaseId> {
+        let is_keyless = |lease: &LeaseId| {
+            let is_local = match self.record(base, *lease) {
+                Some(LeaseRecord::Granted { spans, .. }) => spans.is_empty(),
+                Some(LeaseRecord::Attached { .. }) => true,
+                None => false,
+            };
+            let kept = keys_of(&base.keys, *lease).filter(|key| !self.of_key.contains_key(*key));
+            is_local && kept.chain(keys_of(&self.keys, *lease)).next().is_none()
+        };
+        let all = base.records.keys().chain(self.records.keys());
+        all.copied().filter(is_keyless).collect()
+    }
+
     pub(super) fn set(&mut self, lease: LeaseId, record: Option<LeaseRecord>) {
         let replaced = self.records.insert(lease, record);
         self.replaced.push((lease, replaced));

@@ -15,6 +15,9 @@ use bytes::Bytes;
 
 /// As the revision of `ShardCommand::Loaded`: only compacts the loaded history. No client can send that, unlike a compaction.
 pub const LOAD_GOES_ON: Revision = Revision(-1);
+/// The same for a load that lasts, and has all changes up to the compacted revision. The shard keeps that as the load's position, and
+/// forgets the leases that have no key: no loaded change tells of a lease's end.
+pub const LOAD_CHECKPOINT: Revision = Revision(-2);
 
 /// Whether a command only attaches leases to shards: the only command of a client's kind that a load needs.
 pub(super) fn attaches(command: &Command) -> bool {
@@ -94,6 +97,9 @@ impl<S: StateStore> Exec<'_, S> {
         if self.shard.loading.is_none() && revision.0 <= self.current {
             return Ok(ShardResult::Loaded);
         }
+        if revision == LOAD_CHECKPOINT {
+            return self.checkpoint(compacted);
+        }
         if revision == LOAD_GOES_ON {
             // A replica of 0.1.0 refuses this, and has the same state once the load has ended with a later compaction.
             self.compacted = self.compacted.max(compacted.0.min(self.current));
@@ -112,6 +118,24 @@ impl<S: StateStore> Exec<'_, S> {
         self.shard.retained = self.shard.retained.map(|from| from.max(begins));
         self.shard.loading = None;
         Ok(ShardResult::Loaded)
+    }
+
+    fn checkpoint(&mut self, Revision(through): Revision) -> Result<ShardResult, OpError> {
+        if through > REVISION_MAX {
+            return Err(OpError::Stale);
+        }
+        if through > self.compacted.max(0) {
+            if through >= self.current {
+                // Later rows have later revisions, so their numbers may begin again.
+                (self.current, self.shard.loading) = (through, Some(0));
+            }
+            self.compacted = through;
+            for lease in self.leases.keyless(&self.state.leases) {
+                self.leases.set(lease, None);
+            }
+        }
+        let through = Revision(self.compacted.max(0));
+        Ok(ShardResult::Checkpoint { through })
     }
 
     /// Revision of a key's last change, 0 if there is none.

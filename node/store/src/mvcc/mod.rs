@@ -64,7 +64,7 @@ use layout::{AppliedRecord, Row, RowLocation, Slot};
 pub use leases::LeaseView;
 use leases::Leases;
 use lending::Lent;
-pub use load_exec::LOAD_GOES_ON;
+pub use load_exec::{LOAD_CHECKPOINT, LOAD_GOES_ON};
 use retained::{Count, RetainedBytes};
 use row_sources::Source;
 pub use saved_index::IndexSaving;

@@ -11,6 +11,7 @@ use althing_admin::transfer::TransferReport;
 use althing_backup::cluster_index::{ClusterIndex, IndexedKeyspace};
 use althing_backup::departed;
 use althing_backup::heartbeats::SavedKeyspace;
+use althing_backup::homes::HomeRecords;
 use althing_backup::manifest::Mark;
 use althing_backup::source::Source;
 use althing_backup::target::admin::AdminTarget;
@@ -19,6 +20,7 @@ use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use super::fence::promoted_away;
 use super::follower::{FollowerRun, RETRY_PAUSE, has_moved, note_fault};
 use super::follower_status::FollowerStatus;
 use super::queue::{SaveQueue, Timeouts};
@@ -51,9 +53,10 @@ async fn present(cluster: &AdminTarget) -> Result<TenantList, TransferError> {
     let mut list = cluster.tenants().await?;
     list.tenants.retain(needs_backup);
     list.tenants.sort_by_key(|tenant| tenant.name != DEFAULT_KEYSPACE);
+    let is_standby = |default: &TenantInfo| default.closure.is_some() || list.standbys.contains_key(DEFAULT_KEYSPACE);
     if list
         .named(DEFAULT_KEYSPACE)
-        .is_some_and(|default| default.phase == TenantPhase::Loading)
+        .is_some_and(|default| default.phase == TenantPhase::Loading && !is_standby(default))
     {
         return Err(TransferError::new(
             "the cluster is being restored\n  back it up when that has ended".to_owned(),
@@ -89,7 +92,7 @@ async fn with_layouts(cluster: &AdminTarget) -> Result<(TenantList, Vec<Keyspace
 }
 
 /// Writes the index if it has changed or is old, and returns it with its time. It waits for a backup of `default`, by which a restore
-/// finds the cluster. It also names the tenants whose backups have failed, so that
+/// finds the cluster, unless that is a standby. It also names the tenants whose backups have failed, so that
 /// no check or restore succeeds without them.
 async fn write_index(
     run: &BackupRun<'_>,
@@ -103,7 +106,7 @@ async fn write_index(
     let is_saved = |uid: &str| saved_uids.contains(uid);
     if !list
         .named(DEFAULT_KEYSPACE)
-        .is_some_and(|default| is_saved(&default.uid))
+        .is_some_and(|default| is_saved(&default.uid) || default.phase == TenantPhase::Loading)
     {
         return Ok(None);
     }
@@ -178,8 +181,18 @@ pub(super) async fn save(run: &BackupRun<'_>, endpoints: &Endpoints) -> Result<T
         }
     }
     let (list, url) = (present(&cluster).await?, &run.request.location.url);
-    // A tenant that was deleted meanwhile needs no backup.
-    failures.retain(|(uid, _)| list.tenants.iter().any(|tenant| tenant.uid == **uid));
+    let mut records = HomeRecords::new(run.storage);
+    let homes = records.read().await?;
+    for tenant in tenants
+        .iter()
+        .filter(|tenant| homes.has_lost(&list.cluster, &tenant.name))
+    {
+        saved.retain(|_, backup| backup.report.name.as_ref() != Some(&tenant.name));
+        failures.push((&tenant.uid, promoted_away(&tenant.name)));
+    }
+    // A tenant that was deleted or closed meanwhile needs no backup.
+    let serves = |tenant: &TenantInfo| tenant.phase != TenantPhase::Loading;
+    failures.retain(|(uid, _)| list.tenants.iter().any(|tenant| tenant.uid == **uid && serves(tenant)));
     let uids = [uids, failures.iter().map(|(uid, _)| (*uid).clone()).collect()];
     let mut failures = Vec::from_iter(failures.into_iter().map(|(_, failure)| failure));
     failures.sort();

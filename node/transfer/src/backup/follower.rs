@@ -17,7 +17,7 @@ use tracing::{info, warn};
 
 use super::follower_status::FollowerStatus;
 use super::stop::StopSignal;
-use super::{BackupRun, BackupSchedule, Connected, cluster, lacks_users, now, warn_of_lost_keys};
+use super::{BackupRun, BackupSchedule, Connected, cluster, fence, lacks_users, now, warn_of_lost_keys};
 use crate::endpoints::Endpoints;
 use crate::error::{FailureKind, TransferError};
 use crate::frontend::Interruption;
@@ -78,6 +78,7 @@ impl BackupRun<'_> {
         let mut beat = Box::pin(self.beat_regularly(status, name, schedule.every, &last_beat));
         let key_file = self.request.location.key_files.first().map(|file| file.as_path());
         let interruption = tokio::select! {
+            never = fence::confirm_regularly(self.storage, status, schedule.every), if name.is_none() => match never {},
             ended = &mut follow => return Err(ended.expect_err("invariant: it succeeds only when it is stopped")),
             () = &mut beat => unreachable!("it ends only when it is stopped"),
             changed = key_change(key_file, self.key, KEY_POLL) => return Err(changed),

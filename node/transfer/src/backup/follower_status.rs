@@ -7,8 +7,10 @@ use std::time::Duration;
 use althing_admin::transfer::{KeyspaceProgress, TransferReport};
 use althing_backup::catalog::MARK_GAP_SECONDS_MAX;
 use althing_backup::heartbeats::SavedKeyspace;
+use althing_backup::owners::name_of;
 use parking_lot::{Mutex, MutexGuard};
 
+use super::fence::promoted_away;
 use crate::error::TransferError;
 
 /// By the ids of keyspaces.
@@ -20,6 +22,8 @@ pub(super) struct FollowerState {
     pub(super) ended: BTreeMap<u32, SavedKeyspace>,
     /// Up to when each can be restored. An idle one gets further only by a heartbeat.
     pub(super) until: BTreeMap<u32, u64>,
+    /// Of those keyspaces.
+    names: BTreeMap<u32, String>,
     /// When the last of any keyspace's pauses has ended, in which it has changed and its follower has not told the times.
     resumed_at: Option<u64>,
     /// The newest reported time that all keyspaces have.
@@ -40,6 +44,19 @@ pub(super) struct FollowerState {
     pub(super) finished: BTreeSet<u32>,
     /// Another cluster writes to the location too.
     pub(super) conflict: Option<String>,
+    /// What may be reported; `None`: all that is saved.
+    pub(super) confirmed: Option<SavedTimes>,
+    /// The keyspaces that a promotion has taken from the cluster, with their names.
+    pub(super) lost: BTreeMap<u32, String>,
+    /// Whether another site follows the location.
+    pub(super) has_standby: bool,
+}
+
+/// Up to when keyspaces can be restored.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct SavedTimes {
+    each: BTreeMap<u32, u64>,
+    common: Option<u64>,
 }
 
 impl FollowerState {
@@ -47,6 +64,9 @@ impl FollowerState {
     pub(super) fn save(&mut self, id: u32, keyspace: SavedKeyspace, every: Duration) -> bool {
         self.has_begun = true;
         let mark = keyspace.saved;
+        self.names
+            .entry(id)
+            .or_insert_with(|| name_of(&keyspace.name).to_owned());
         let before = self.saved.insert(id, keyspace).map(|before| before.saved);
         if before.is_none_or(|before| before.revision != mark.revision) {
             let last = before.map(|before| before.time).max(self.until.get(&id).copied());
@@ -73,6 +93,26 @@ impl FollowerState {
         self.common_until.filter(|common| *common <= until)
     }
 
+    pub(super) fn saved_times(&mut self) -> SavedTimes {
+        SavedTimes {
+            common: self.common_until(),
+            each: self.until.clone(),
+        }
+    }
+
+    /// Takes times from before a reading of the location. Those of a keyspace that `is_lost` by it stay as they were.
+    pub(super) fn confirm(&mut self, mut times: SavedTimes, is_lost: impl Fn(&str) -> bool) {
+        let before = self.confirmed.take().unwrap_or_default();
+        self.lost.clear();
+        for (id, name) in self.names.iter().filter(|(_, name)| is_lost(name)) {
+            self.lost.insert(*id, name.clone());
+            times.each.remove(id);
+            times.each.extend(before.each.get_key_value(id));
+            times.common = before.common;
+        }
+        self.confirmed = Some(times);
+    }
+
     /// Those that are being saved, or should be.
     pub(super) fn followed(&self) -> BTreeSet<u32> {
         self.saved.keys().chain(self.failures.keys()).copied().collect()
@@ -95,6 +135,7 @@ impl FollowerState {
     pub(super) fn retain(&mut self, stays: impl Fn(u32) -> bool) {
         self.end(|id| !stays(id));
         self.until.retain(|id, _| stays(*id));
+        self.names.retain(|id, _| stays(*id));
         self.from.retain(|id, _| stays(*id));
         self.failures.retain(|id, _| stays(*id));
     }
@@ -111,15 +152,21 @@ impl FollowerStatus {
 
     fn report(&self, all_keyspaces: bool) -> TransferReport {
         let mut state = self.state();
-        let until = state.common_until();
+        let saved = state.saved_times();
+        let times = state.confirmed.as_ref().unwrap_or(&saved);
+        let until = times.common.min(saved.common);
         let marks = state.saved.values().map(|keyspace| keyspace.saved);
         let newest = marks.max_by_key(|mark| mark.time);
         let fault = state.fault.as_ref().map(|(_, fault)| fault);
         let keyspace = |id: &u32| {
             let progress = KeyspaceProgress {
                 from: state.from.get(id).copied(),
-                until: state.until.get(id).copied(),
-                failure: state.failures.get(id).cloned(),
+                until: times.each.get(id).copied(),
+                failure: state
+                    .lost
+                    .get(id)
+                    .map(|name| promoted_away(name))
+                    .or_else(|| state.failures.get(id).cloned()),
             };
             (*id, progress)
         };
@@ -137,6 +184,7 @@ impl FollowerStatus {
     /// Serves it until the process ends, if there is a port.
     pub(super) async fn start(port: Option<u16>, all_keyspaces: bool) -> Result<Self, TransferError> {
         let status = Self::default();
+        status.state().confirmed = all_keyspaces.then(SavedTimes::default);
         let Some(port) = port else { return Ok(status) };
         let served = status.clone();
         crate::status_port::serve(port, move || served.report(all_keyspaces).to_json()).await?;
@@ -169,6 +217,32 @@ mod tests {
         let (name, saved) = ("busy".to_owned(), Mark { time: 150, revision: 9 });
         status.state().save(3, SavedKeyspace { name, saved }, EVERY);
         assert_eq!(status.report(true).to_json()["until"], 110, "of all keyspaces");
+    }
+
+    #[test]
+    fn a_save_is_reported_only_if_the_location_has_no_other_home_for_its_tenant_afterwards() {
+        let status = FollowerStatus::default();
+        status.state().confirmed = Some(SavedTimes::default());
+        let told = || [1, 2].map(|id| status.report(true).keyspaces[&id].until);
+        for (time, lost, before, after) in [
+            (100, "", [None; 2], [100, 100]),
+            (110, "blue", [Some(100); 2], [100, 110]),
+        ] {
+            for (id, name) in [(1, "blue@00000000000000a1-2"), (2, "green")] {
+                let (name, saved) = (
+                    name.to_owned(),
+                    Mark {
+                        time,
+                        revision: time.cast_signed(),
+                    },
+                );
+                status.state().save(id, SavedKeyspace { name, saved }, EVERY);
+            }
+            assert_eq!(told(), before);
+            let times = status.state().saved_times();
+            status.state().confirm(times, |name| name == lost);
+            assert_eq!((told(), status.report(true).until), (after.map(Some), Some(100)));
+        }
     }
 
     #[test]

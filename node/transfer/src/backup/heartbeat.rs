@@ -13,6 +13,8 @@ use super::{BackupRun, now};
 
 /// Seconds between two times at which a continuous backup deletes its old heartbeats.
 const EXPIRY_INTERVAL_SECONDS: u64 = 86_400;
+/// Between two heartbeats that a standby follows. It adds to the lag, as the time between two segments does.
+const STANDBY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// `None` if the heartbeat is not written; the backups are there even so. Else the conflict with another cluster, if there is one.
 fn told(written: Result<Option<String>, BackupError>) -> Option<Option<String>> {
@@ -55,7 +57,13 @@ impl BackupRun<'_> {
         let mut heartbeats = HeartbeatWriter::new(self.storage, &self.request.writer, name);
         let (mut pace, mut expired, mut is_last) = (HeartbeatPace::default(), 0, false);
         while !is_last {
-            is_last = stop.unless(tokio::time::sleep(every)).await.is_none();
+            pace.has_standby = status.state().has_standby;
+            let pause = if pace.has_standby {
+                every.min(STANDBY_INTERVAL)
+            } else {
+                every
+            };
+            is_last = stop.unless(tokio::time::sleep(pause)).await.is_none();
             let (cluster, saved, ended, now) = {
                 let state = status.state();
                 (state.cluster.clone(), state.saved.clone(), state.ended.clone(), now())

@@ -25,8 +25,8 @@ pub(crate) fn recipients(keyspace: Option<&KeyspaceStatus>) -> Option<&[String]>
 }
 
 /// Whether a keyspace's credentials go to a Secret that has not had the saved tenant's.
-pub(crate) fn has_other_recipients(saved: &SavedTenant, recipients: Option<&[String]>) -> bool {
-    let both = recipients.zip(saved.recipients.as_ref());
+pub(crate) fn has_other_recipients(saved: Option<&[String]>, recipients: Option<&[String]>) -> bool {
+    let both = recipients.zip(saved);
     both.is_some_and(|(own, saved)| own.iter().any(|recipient| !saved.contains(recipient)))
 }
 
@@ -79,7 +79,7 @@ fn objection(saved: &SavedTenant, target: LoadTarget<'_>, replaces: bool) -> Opt
         "which is purged, is deleted or has moved"
     } else if is_target && replaces {
         "which is not the one to roll back"
-    } else if is_target && has_other_recipients(saved, target.recipients) {
+    } else if is_target && has_other_recipients(saved.recipients.as_deref(), target.recipients) {
         "which was given to other Secrets"
     } else {
         return None;

@@ -1,12 +1,14 @@
 //! A cluster of one real member, and its clients.
 
-use std::collections::BTreeSet;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::path::Path;
 
-use althing_admin::DEFAULT_KEYSPACE;
+use althing_admin::load::BOOTSTRAP_LOADING_PATH;
 use althing_admin::migration::DepartureAction;
 use althing_admin::tenants::{DELETION_PATH, TenantInfo, TenantList, TenantPhase};
+use althing_admin::{DEFAULT_KEYSPACE, KeyspaceRequest, paths};
 use althing_backup::target::admin::AdminTarget;
 use althing_backup::target::members::Members;
 use althing_launcher::{Addresses, ClusterAdmin, MemberSpec, Process, SMALL_SEGMENT_BYTES, bound};
@@ -18,7 +20,7 @@ use althing_proto::etcdserverpb::{
     RangeRequest,
 };
 use althing_transfer::{Credentials, Endpoints};
-use serde_json::json;
+use serde_json::{Value, json};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -32,11 +34,19 @@ pub(crate) struct Cluster {
     pub(crate) id: String,
     addresses: Addresses,
     members: Members,
+    channels: RefCell<BTreeMap<String, Channel>>,
     _process: Process,
 }
 
 impl Cluster {
     pub(crate) async fn start(folder: &Path, number: usize) -> Self {
+        let cluster = Self::unformed(folder, number);
+        cluster.bootstrap(false).await;
+        cluster.serving(DEFAULT_KEYSPACE).await;
+        cluster
+    }
+
+    pub(crate) fn unformed(folder: &Path, number: usize) -> Self {
         let (id, addresses) = (
             format!("{:016x}", 0xa0 + number),
             Addresses::reserve(Ipv4Addr::LOCALHOST).unwrap(),
@@ -52,18 +62,34 @@ impl Cluster {
         command.arg(format!("--wal-segment-bytes={SMALL_SEGMENT_BYTES}"));
         command.args(["--volume-reserve-bytes=16777216", "--raft-threads=1"]);
         let process = Process::start(&mut command, &folder.join(format!("{id}.log"))).unwrap();
-        let formed = id.clone();
-        let form = move || ClusterAdmin::new([addresses.admin]).form(&formed).unwrap();
-        tokio::task::spawn_blocking(form).await.unwrap();
         let urls = vec![format!("http://{}", addresses.admin)];
-        let cluster = Self {
+        Self {
             id,
             addresses,
             members: Members::new(urls, &Credentials::default().tls().unwrap()).unwrap(),
+            channels: RefCell::default(),
             _process: process,
+        }
+    }
+
+    /// Beside the sequence's other tasks.
+    async fn call(&self, method: &'static str, path: String, body: Value) {
+        let admin = self.addresses.admin;
+        let call = move || ClusterAdmin::new([admin]).call_leader(method, &path, &body).unwrap();
+        tokio::task::spawn_blocking(call).await.unwrap();
+    }
+
+    pub(crate) async fn bootstrap(&self, is_closed: bool) {
+        let path = if is_closed {
+            BOOTSTRAP_LOADING_PATH
+        } else {
+            paths::BOOTSTRAP
         };
-        cluster.serving(DEFAULT_KEYSPACE).await;
-        cluster
+        self.call("POST", path.to_owned(), json!({"clusterId": self.id})).await;
+    }
+
+    pub(crate) async fn declare(&self, name: &str, request: &KeyspaceRequest) {
+        self.call("PUT", format!("/v1/keyspaces/{name}"), json!(request)).await;
     }
 
     pub(crate) fn endpoints(&self, keyspace: Option<&str>) -> Endpoints {
@@ -72,7 +98,7 @@ impl Cluster {
         Endpoints::new(clients, admins, keyspace.map(str::to_owned), &Credentials::default()).unwrap()
     }
 
-    fn target(&self, keyspace: &str) -> AdminTarget {
+    pub(crate) fn target(&self, keyspace: &str) -> AdminTarget {
         AdminTarget {
             members: self.members.clone(),
             keyspace: keyspace.to_owned(),
@@ -92,20 +118,14 @@ impl Cluster {
     }
 
     pub(crate) async fn create(&self, name: &str) -> TenantInfo {
-        let (admin, path) = (
-            ClusterAdmin::new([self.addresses.admin]),
-            format!("/v1/keyspaces/{name}"),
-        );
-        admin.call_leader("PUT", &path, &json!({"shards": 1})).unwrap();
+        self.call("PUT", format!("/v1/keyspaces/{name}"), json!({"shards": 1}))
+            .await;
         self.serving(name).await
     }
 
     pub(crate) async fn purge(&self, uid: &str) {
-        let (admin, path) = (
-            ClusterAdmin::new([self.addresses.admin]),
-            DELETION_PATH.replace("{uid}", uid),
-        );
-        admin.call_leader("PUT", &path, &json!({"graceSeconds": 0})).unwrap();
+        self.call("PUT", DELETION_PATH.replace("{uid}", uid), json!({"graceSeconds": 0}))
+            .await;
     }
 
     /// Frees the name of a tenant that is purged, or has moved away.
@@ -117,20 +137,31 @@ impl Cluster {
         }
     }
 
-    /// Once the keyspace responds.
-    pub(crate) async fn client(&self, keyspace: &str) -> Client {
+    pub(crate) fn lazy_client(&self, keyspace: &str) -> Client {
         let server = endpoint(&self.addresses.client.to_string()).unwrap();
         let (uri, host) = (
             server.uri().clone(),
             Some(keyspace).filter(|name| *name != DEFAULT_KEYSPACE),
         );
-        let client = Client(configure(server, &uri, host).connect_lazy());
+        let mut channels = self.channels.borrow_mut();
+        let channel = channels.entry(keyspace.to_owned());
+        Client(
+            channel
+                .or_insert_with(|| configure(server, &uri, host).connect_lazy())
+                .clone(),
+        )
+    }
+
+    /// Once the keyspace responds, on a new connection.
+    pub(crate) async fn client(&self, keyspace: &str) -> Client {
+        self.channels.borrow_mut().remove(keyspace);
+        let client = self.lazy_client(keyspace);
         eventually(&format!("{keyspace} responds"), async || client.keys(0).await.ok()).await;
         client
     }
 }
 
-pub(crate) struct Client(Channel);
+pub(crate) struct Client(pub(crate) Channel);
 
 impl Client {
     pub(crate) async fn write(&self, write: &Write) -> Result<(), Status> {

@@ -11,7 +11,7 @@ use althing_backup::storage::Storage;
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
-use axum::http::header::{CONTENT_LENGTH, HOST, TRANSFER_ENCODING};
+use axum::http::header::{CONTENT_LENGTH, HOST, IF_NONE_MATCH, TRANSFER_ENCODING};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -29,8 +29,23 @@ use crate::step::{Outage, OutageKind};
 /// So that an outage of reads comes as late in a run as one of writes.
 const READS_PER_WRITE: u32 = 6;
 
+/// Writes that can come again.
+const REPEATED_MAX: usize = 40;
+
+/// What one site meets, which has a name of its own for the bucket.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SiteFault {
+    CutOff,
+    /// To its next conditional write.
+    LostAnswer,
+}
+
 #[derive(Default)]
 struct Traffic {
+    /// By the names of the bucket.
+    site_faults: BTreeMap<String, SiteFault>,
+    /// The last ones of the table of homes.
+    conditional_writes: Vec<(Parts, String, Bytes)>,
     /// When each object was written, by its key.
     objects: BTreeMap<String, u64>,
     /// Its `after` counts down.
@@ -121,6 +136,20 @@ impl Gateway {
         (traffic.outage, traffic.has_struck, traffic.has_deleted) = (outage, false, false);
     }
 
+    pub(crate) fn disturb(&self, bucket: &str, fault: Option<SiteFault>) {
+        let faults = &mut self.traffic.lock().site_faults;
+        faults.remove(bucket);
+        faults.extend(fault.map(|fault| (bucket.to_owned(), fault)));
+    }
+
+    /// As if each had been under way until now. Some have been deleted since.
+    pub(crate) async fn repeat_writes(&self) {
+        let writes = self.traffic.lock().conditional_writes.clone();
+        for (request, key, body) in writes {
+            self.forward(request, &key, body).await;
+        }
+    }
+
     /// The outage that has begun.
     pub(crate) fn struck(&self) -> Option<OutageKind> {
         let traffic = self.traffic.lock();
@@ -192,13 +221,30 @@ impl Gateway {
     }
 }
 
-async fn answer(State(gateway): State<Arc<Gateway>>, request: Parts, body: Bytes) -> Response {
+async fn answer(State(gateway): State<Arc<Gateway>>, mut request: Parts, body: Bytes) -> Response {
+    let bucket = request.uri.path().split('/').nth(1).unwrap().to_owned();
+    request.uri = request.uri.to_string().replacen(&bucket, BUCKET, 1).parse().unwrap();
     let key = request.uri.path().strip_prefix(&format!("/{BUCKET}/"));
     let key = key.unwrap_or_default().replace("%40", "@");
     let fate = {
         let mut traffic = gateway.traffic.lock();
         traffic.last_request = Some(Instant::now());
-        traffic.fate(!request.method.is_safe(), &key)
+        let is_conditional = request.method == Method::PUT && request.headers.contains_key(IF_NONE_MATCH);
+        match traffic.site_faults.get(&bucket) {
+            Some(SiteFault::CutOff) => Fate::Refused(StatusCode::FORBIDDEN),
+            Some(SiteFault::LostAnswer) if is_conditional => {
+                traffic.site_faults.remove(&bucket);
+                Fate::AnswerLost
+            }
+            Some(SiteFault::LostAnswer) | None => {
+                if is_conditional {
+                    let writes = &mut traffic.conditional_writes;
+                    writes.push((request.clone(), key.clone(), body.clone()));
+                    writes.drain(..writes.len().saturating_sub(REPEATED_MAX));
+                }
+                traffic.fate(!request.method.is_safe(), &key)
+            }
+        }
     };
     if !request.method.is_safe() || !matches!(fate, Fate::Passes) {
         let outcome = match fate {

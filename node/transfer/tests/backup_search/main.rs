@@ -15,6 +15,7 @@ mod model;
 mod promises;
 mod sequence;
 mod server;
+mod sites;
 mod step;
 
 use std::collections::BTreeMap;
@@ -122,9 +123,9 @@ fn setting<T: std::str::FromStr<Err: Debug>>(name: &str) -> Option<T> {
     env::var(name).ok().map(|text| text.parse().expect(name))
 }
 
-fn seeds() -> Vec<u64> {
+fn seeds(full: u64) -> Vec<u64> {
     let first: u64 = setting("ALTHING_SIM_BASE").unwrap_or(0);
-    let count = setting("ALTHING_MODEL_SEQUENCES").unwrap_or(FULL_SEQUENCES);
+    let count = setting("ALTHING_MODEL_SEQUENCES").unwrap_or(full);
     match env::var("ALTHING_MODEL_SEEDS") {
         Ok(seeds) => Vec::from_iter(seeds.split(',').map(|seed| seed.parse().expect("ALTHING_MODEL_SEEDS"))),
         Err(_) => (0..count).map(|index| first.wrapping_add(index)).collect(),
@@ -136,11 +137,16 @@ fn steps() -> usize {
 }
 
 /// Runs one sequence, and returns whether it has passed, with its output.
-fn run_sequence(seed: u64, folder: &Path, clock: &ClockLibrary, [gateway, server]: [SocketAddr; 2]) -> (bool, String) {
+fn run_sequence(
+    (helper, seed): (&str, u64),
+    folder: &Path,
+    clock: &ClockLibrary,
+    [gateway, server]: [SocketAddr; 2],
+) -> (bool, String) {
     fs::create_dir(folder).unwrap();
     let (mut command, output) = (bound(), folder.join("sequence.log"));
     command.arg(env::current_exe().unwrap());
-    command.args(["--exact", "helper_sequence", "--ignored", "--nocapture"]);
+    command.args(["--exact", helper, "--ignored", "--nocapture"]);
     for (name, _) in env::vars_os() {
         if name.as_encoded_bytes().starts_with(b"AWS_") {
             command.env_remove(name);
@@ -165,11 +171,20 @@ fn run_sequence(seed: u64, folder: &Path, clock: &ClockLibrary, [gateway, server
     (command.status().unwrap().success(), fs::read_to_string(output).unwrap())
 }
 
+fn block_on(sequence: impl Future<Output = ()>) {
+    let logger = tracing_subscriber::fmt()
+        .with_ansi(false)
+        .without_time()
+        .with_target(false);
+    let level = setting("ALTHING_MODEL_LOG").unwrap_or(tracing::Level::WARN);
+    logger.with_max_level(level).with_test_writer().init();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    tokio::task::LocalSet::new().block_on(&runtime.unwrap(), sequence);
+}
+
 #[test]
 #[ignore = "run by the search"]
 fn helper_sequence() {
-    let logger = tracing_subscriber::fmt().with_ansi(false).without_time();
-    logger.with_max_level(tracing::Level::WARN).init();
     let (seed, folder) = (
         setting("SEQUENCE_SEED").unwrap(),
         setting::<PathBuf>("SEQUENCE_FOLDER").unwrap(),
@@ -181,15 +196,19 @@ fn helper_sequence() {
         let ended = tokio::time::timeout(SEQUENCE_LIMIT, Box::pin(sequence)).await;
         ended.expect("the sequence ends");
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    tokio::task::LocalSet::new().block_on(&runtime.unwrap(), sequence);
+    block_on(sequence);
 }
 
 #[test]
 #[ignore = "needs MinIO, curl and a C compiler: cargo xtask long backups"]
 fn long_whatever_is_called_restorable_restores_exactly() {
+    search("helper_sequence", FULL_SEQUENCES, &kinds());
+}
+
+/// Runs a test for each seed. From `full` sequences on, each of the `kinds` must have been counted.
+fn search(helper: &str, full: u64, kinds: &[String]) {
     let folder = tempfile::Builder::new().prefix("althing-backups-").tempdir();
-    let (folder, seeds) = (folder.unwrap().keep(), seeds());
+    let (folder, seeds) = (folder.unwrap().keep(), seeds(full));
     let (clock, server) = (ClockLibrary::compile(&folder), S3Server::start(&folder.join("s3")));
     let (queue, failed) = (Mutex::new(seeds.iter().copied()), Mutex::new(Vec::new()));
     let (next, counts) = (|| queue.lock().next(), Mutex::new(BTreeMap::<String, usize>::new()));
@@ -197,7 +216,7 @@ fn long_whatever_is_called_restorable_restores_exactly() {
         let addresses = [Addresses::reserve(Ipv4Addr::LOCALHOST).unwrap().client, server.address];
         while let Some(seed) = next() {
             let (began, own) = (Instant::now(), folder.join(format!("seed-{seed}")));
-            let (has_passed, output) = run_sequence(seed, &own, &clock, addresses);
+            let (has_passed, output) = run_sequence((helper, seed), &own, &clock, addresses);
             for kind in output.lines().filter_map(|line| line.strip_prefix(COUNTED)) {
                 *counts.lock().entry(kind.to_owned()).or_default() += 1;
             }
@@ -230,8 +249,8 @@ fn long_whatever_is_called_restorable_restores_exactly() {
         seeds.len()
     );
     fs::remove_dir_all(folder).unwrap();
-    if seeds.len() as u64 >= FULL_SEQUENCES && steps() >= FULL_STEPS {
-        let missing = Vec::from_iter(kinds().into_iter().filter(|kind| !counts.contains_key(kind)));
+    if seeds.len() as u64 >= full && steps() >= FULL_STEPS {
+        let missing = Vec::from_iter(kinds.iter().filter(|kind| !counts.contains_key(*kind)));
         assert!(missing.is_empty(), "these have never happened: {missing:?}");
     }
 }

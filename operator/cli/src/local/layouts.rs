@@ -16,8 +16,8 @@ use althing_plan::layout::loads::PendingLoads;
 use althing_plan::layout::ownership::{LayoutClaim, rivals};
 use althing_plan::layout::tenant::Binding;
 use althing_plan::layout::{
-    ClusterSeen, LayoutDecision, LayoutObserved, LayoutStep, ObservedMap, Obstacle, StopCause, assess, changes, decide,
-    keyspaces, undeclared,
+    ClusterSeen, LayoutDecision, LayoutObserved, LayoutStep, ObservedMap, Obstacle, assess, changes, decide, keyspaces,
+    undeclared,
 };
 use althing_plan::model::{Observed, Wait};
 use althing_plan::{Reason, status};
@@ -123,7 +123,7 @@ pub(super) async fn look(
             bootstrapped: observed.bootstrapped,
             paused: cluster.paused,
             deleting: cluster.deleting,
-            stopped: (cluster.members.get() == 0).then_some(StopCause::Declared),
+            hibernating: cluster.members.get() == 0,
         },
         claims: declared.layouts.iter().map(claim).collect(),
         leader,

@@ -142,14 +142,26 @@ pub(crate) struct Purge {
 /// Flags of `promote`.
 #[derive(Args, Debug)]
 pub(crate) struct Promote {
-    /// The name of a cluster with spec.backup. The others of its namespace load the tenants that are declared in them
+    /// The name of a cluster with spec.backup. The order counts for all clusters of its namespace
     pub(crate) cluster: String,
-    /// The id of a cluster to replace; repeat it for several [default: all outside of this namespace]
+    /// The id of a cluster whose tenants to take; repeat it for several [default: all outside of this namespace]
     #[arg(long, value_name = "ID")]
     pub(crate) from: Vec<String>,
-    /// Give up the writes that they have not saved, and stop them if they still run. Without it, nothing is changed
-    #[arg(long)]
+    /// Take only this tenant; repeat it for several [default: all, and the right to create tenants]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) keyspace: Vec<String>,
+    /// Lose no write: each tenant switches once its home has consented, and has saved its last change
+    #[arg(long, group = "action")]
+    pub(crate) planned: bool,
+    /// Give up the writes that their homes have not saved
+    #[arg(long, group = "action")]
     pub(crate) force: bool,
+    /// At the home: agree to the planned promotion that another site has ordered
+    #[arg(long, group = "action", conflicts_with_all = ["from", "keyspace"])]
+    pub(crate) consent: bool,
+    /// At either site: remove the order, so that tenants which have not switched stay where they are
+    #[arg(long, group = "action", conflicts_with_all = ["from", "keyspace"])]
+    pub(crate) cancel: bool,
 }
 
 /// Flags of `split`.

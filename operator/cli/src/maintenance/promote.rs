@@ -1,14 +1,22 @@
 //! `althing promote`: shows what a promotion gives up, and writes the order into a cluster.
 
-use althing_crds::{OtherHomeStatus, Promotion, RaftCluster};
-use kube::api::{Patch, PatchParams};
-use kube::{Api, ResourceExt};
+use std::collections::BTreeMap;
+
+use althing_crds::names::DEFAULT_KEYSPACE;
+use althing_crds::{LocationStatus, OtherHomeStatus, Promotion, RaftCluster, ShardLayout};
+use althing_plan::Reason;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt;
+use kube::api::{ListParams, Patch, PatchParams};
 use serde_json::json;
 
 use super::args::Promote;
 use crate::error::Error;
 use crate::kubernetes::Kubernetes;
 use crate::show::print_lines;
+
+/// Names of keyspaces in one line.
+const NAMES_MAX: usize = 8;
 
 fn describe(home: &OtherHomeStatus) -> String {
     let name = home.name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
@@ -22,20 +30,27 @@ fn describe(home: &OtherHomeStatus) -> String {
     )
 }
 
-/// The order, and a line about each cluster that it replaces. Pure.
-fn order(cluster: &RaftCluster, named: &[String]) -> Result<(Promotion, Vec<String>), String> {
-    let (name, status) = (cluster.name_any(), cluster.status.clone().unwrap_or_default());
+fn location(cluster: &RaftCluster) -> Result<LocationStatus, String> {
+    let name = cluster.name_any();
     if althing_plan::backup::homes::location(cluster).is_none() {
         return Err(format!(
-            "RaftCluster {name} has no bucket in spec.backup\n  name the one that the lost clusters have saved to"
+            "RaftCluster {name} has no bucket in spec.backup\n  name the one that the other clusters have saved to"
         ));
     }
-    let location = status.location.unwrap_or_default();
-    if let Some(successor) = location.superseded_by {
-        return Err(format!(
-            "cluster {successor} has replaced RaftCluster {name}\n  delete it with its volumes, apply it again, and promote the new one"
-        ));
-    }
+    Ok(cluster
+        .status
+        .as_ref()
+        .and_then(|status| status.location.clone())
+        .unwrap_or_default())
+}
+
+/// The order for all tenants, and a line about each cluster that it takes them from. Pure.
+fn order(cluster: &RaftCluster, named: &[String]) -> Result<(Promotion, Vec<String>), String> {
+    let (name, status, location) = (
+        cluster.name_any(),
+        cluster.status.clone().unwrap_or_default(),
+        location(cluster)?,
+    );
     let (Some(to), false) = (status.cluster_id, location.other_homes.is_empty()) else {
         return Err(format!(
             "RaftCluster {name} knows of no other cluster in its location\n  `althing why {name}` says whether it has read that"
@@ -56,31 +71,134 @@ fn order(cluster: &RaftCluster, named: &[String]) -> Result<(Promotion, Vec<Stri
     }
     let from = homes.iter().map(|home| home.cluster_id.clone()).collect();
     Ok((
-        Promotion { from, to, force: true },
+        Promotion {
+            from,
+            to,
+            ..Promotion::default()
+        },
         homes.iter().map(describe).collect(),
     ))
 }
 
-pub(super) async fn run(args: &Promote, kubernetes: &Kubernetes) -> Result<(), Error> {
-    let (cluster, _) = kubernetes.cluster(&args.cluster).await?;
-    let (promotion, replaced) = order(&cluster, &args.from).map_err(Error::Maintenance)?;
-    print_lines(&replaced)?;
-    if !args.force {
+/// The layouts of the namespace that an order for these keyspaces concerns, each with its lag. Pure.
+fn standbys(layouts: &[ShardLayout], keyspaces: &[String]) -> Result<Vec<String>, String> {
+    let is_standby = |layout: &&ShardLayout| {
+        let mut conditions = layout.status.iter().flat_map(|status| &status.conditions);
+        conditions.any(|one| one.type_ == "Ready" && one.reason == Reason::HomeElsewhere)
+    };
+    let is_meant = |layout: &&ShardLayout| keyspaces.is_empty() || keyspaces.contains(&layout.spec.keyspace);
+    let meant = Vec::from_iter(layouts.iter().filter(is_standby).filter(is_meant));
+    let lacks = |name: &&String| *name != DEFAULT_KEYSPACE && meant.iter().all(|layout| layout.spec.keyspace != **name);
+    if let Some(name) = keyspaces.iter().find(lacks) {
+        return Err(format!(
+            "this namespace has no standby of keyspace {name}\n  apply its ShardLayout here, and wait for the reason HomeElsewhere"
+        ));
+    }
+    let mut by_lag = BTreeMap::<Option<i64>, Vec<&str>>::new();
+    for layout in meant {
+        let lag = layout.status.as_ref().and_then(|status| status.standby_lag_seconds);
+        by_lag.entry(lag).or_default().push(&layout.spec.keyspace);
+    }
+    let line = |(lag, names): (Option<i64>, Vec<&str>)| {
+        let state = lag.map_or_else(|| "not loaded yet".to_owned(), |lag| format!("at most {lag} s behind"));
+        let more = if names.len() > NAMES_MAX {
+            format!(" and {} more", names.len() - NAMES_MAX)
+        } else {
+            String::new()
+        };
+        format!("{state}: {}{more}", names[..names.len().min(NAMES_MAX)].join(", "))
+    };
+    Ok(by_lag.into_iter().map(line).collect())
+}
+
+async fn new_order(args: &Promote, cluster: &RaftCluster, kubernetes: &Kubernetes) -> Result<Promotion, Error> {
+    let (all, homes) = order(cluster, &args.from).map_err(Error::Maintenance)?;
+    let layouts = kubernetes.api::<ShardLayout>().list(&ListParams::default()).await;
+    let layouts = layouts.map_err(|error| kubernetes.failed("cannot list the layouts", error))?;
+    print_lines(
+        &[
+            homes,
+            standbys(&layouts.items, &args.keyspace).map_err(Error::Maintenance)?,
+        ]
+        .concat(),
+    )?;
+    if !args.force && !args.planned {
         return Err(Error::Maintenance(
-            "nothing was changed\n  --force gives up all writes that these clusters have not saved. One whose time above advances \
-             within minutes still runs: it serves on until it reads the location, and then stops"
+            "nothing was changed\n  --planned loses nothing, and needs these clusters' consent. --force gives up all writes that they have \
+             not saved; one that still runs serves until it reads the location"
                 .to_owned(),
         ));
     }
-    let (clusters, name): (Api<RaftCluster>, _) = (kubernetes.api(), cluster.name_any());
+    let mut order = Promotion {
+        keyspaces: Some(args.keyspace.clone()).filter(|named| !named.is_empty()),
+        force: args.force,
+        id: Some(format!("{:.0}", Timestamp::now())),
+        ..all
+    };
+    // The same command once more must not undo an order that is under way, or ask for another consent.
+    let present = cluster
+        .spec
+        .backup
+        .as_ref()
+        .and_then(|backup| backup.promotion.as_ref());
+    let is_same = |present: &&Promotion| {
+        args.planned
+            && Promotion {
+                id: order.id.clone(),
+                ..(*present).clone()
+            } == order
+    };
+    if let Some(present) = present
+        .filter(is_same)
+        .filter(|_| location(cluster).is_ok_and(|location| location.is_promoting))
+    {
+        order.id.clone_from(&present.id);
+    }
+    Ok(order)
+}
+
+pub(super) async fn run(args: &Promote, kubernetes: &Kubernetes) -> Result<(), Error> {
+    let (cluster, _) = kubernetes.cluster(&args.cluster).await?;
+    let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
+    let watch = format!("`kubectl get shardlayouts -n {namespace}` shows");
+    let (promotion, outcome) = if args.cancel {
+        location(&cluster).map_err(Error::Maintenance)?;
+        (
+            None,
+            format!("has no order; {watch} which tenants have switched already"),
+        )
+    } else if args.consent {
+        let request = location(&cluster).map_err(Error::Maintenance)?.request.ok_or_else(|| {
+            Error::Maintenance(format!(
+                "no planned promotion waits for the consent of RaftCluster {name}\n  run `promote --planned` at the other site, and wait half a minute"
+            ))
+        })?;
+        let which = request
+            .keyspaces
+            .as_ref()
+            .map_or_else(|| "all tenants".to_owned(), |named| named.join(", "));
+        let outcome = format!(
+            "hands {which} over to cluster {}; {watch} each as HomeElsewhere then",
+            request.to
+        );
+        (Some(request), outcome)
+    } else {
+        let next = if args.force {
+            format!("is promoted; {watch} each tenant as ready once it is loaded")
+        } else {
+            "waits for the home; there, run `kubectl althing promote CLUSTER --consent`".to_owned()
+        };
+        (Some(new_order(args, &cluster, kubernetes).await?), next)
+    };
+    // A merge would keep the fields of an earlier order.
+    let promotion = promotion.map(|order| json!({"from": order.from, "to": order.to, "keyspaces": order.keyspaces, "force": order.force, "id": order.id}));
     let patch = Patch::Merge(json!({"spec": {"backup": {"promotion": promotion}}}));
-    let patched = clusters.patch(&name, &PatchParams::default(), &patch).await;
+    let patched = kubernetes
+        .api::<RaftCluster>()
+        .patch(&name, &PatchParams::default(), &patch)
+        .await;
     patched.map_err(|error| kubernetes.failed(&format!("cannot change raftcluster/{name}"), error))?;
-    print_lines(&[format!(
-        "{}: raftcluster/{name} is promoted; `kubectl get shardlayouts -n {}` shows each tenant as ready once it is loaded",
-        kubernetes.place(),
-        cluster.namespace().unwrap_or_default()
-    )])
+    print_lines(&[format!("{}: raftcluster/{name} {outcome}", kubernetes.place())])
 }
 
 #[cfg(test)]
@@ -97,13 +215,40 @@ mod tests {
     }
 
     #[test]
+    fn standbys_are_shown_by_their_lag_and_a_name_without_one_is_refused() {
+        let layout = |(name, reason, lag): (&str, &str, Option<i64>)| {
+            let ready = json!({"type": "Ready", "status": "False", "reason": reason, "message": "", "lastTransitionTime": "2027-01-01T00:00:00Z"});
+            let (spec, status) = (
+                json!({"clusterRef": {"name": "cp"}, "keyspace": name}),
+                json!({"conditions": [ready], "standbyLagSeconds": lag}),
+            );
+            serde_json::from_value(json!({"metadata": {}, "spec": spec, "status": status})).unwrap()
+        };
+        let layouts = [
+            ("a", "HomeElsewhere", Some(30)),
+            ("b", "HomeElsewhere", None),
+            ("own", "AsDeclared", None),
+        ]
+        .map(layout);
+        assert_eq!(
+            standbys(&layouts, &[]).unwrap(),
+            ["not loaded yet: b", "at most 30 s behind: a"]
+        );
+        assert!(
+            standbys(&layouts, &["own".to_owned()])
+                .unwrap_err()
+                .contains("no standby of keyspace own")
+        );
+    }
+
+    #[test]
     fn all_other_homes_are_replaced_unless_one_may_be_a_rehearsal() {
         let home = |id: &str, name: Option<&str>| json!({"clusterId": id, "name": name, "keyspaces": 3});
         let fleet = cluster(&json!({"otherHomes": [home("a", Some("cp")), home("b", Some("next"))]}));
         let (promotion, lines) = order(&fleet, &[]).unwrap();
         assert_eq!(
             json!(promotion),
-            json!({"from": ["a", "b"], "to": "new", "force": true})
+            json!({"from": ["a", "b"], "to": "new", "force": false})
         );
         assert_eq!(lines[1], "cluster b (next): 3 keyspaces, as its last backup has them");
         let histories = cluster(&json!({"otherHomes": [home("a", None), home("b", None)]}));
@@ -112,7 +257,6 @@ mod tests {
             (&histories, None, "rehearsal"),
             (&fleet, Some("c"), "no tenants of cluster c"),
             (&cluster(&json!({})), None, "no other cluster"),
-            (&cluster(&json!({"supersededBy": "c"})), None, "has replaced"),
         ] {
             let refusal = order(cluster, &Vec::from_iter(named.map(str::to_owned))).unwrap_err();
             assert!(refusal.contains(says), "{refusal}");

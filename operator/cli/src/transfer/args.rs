@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use althing_admin::homes::PromotionOrder;
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::args::Output;
@@ -26,7 +27,7 @@ pub(crate) enum Data {
     Migrate(Migrate),
     /// Write a keyspace to a snapshot file for `etcdutl snapshot restore`
     Export(Export),
-    /// What the operator runs for a cluster's spec.backup: record the homes of its tenants, and load those that are promoted to it
+    /// What the operator runs for a cluster's spec.backup: record the homes of its tenants, keep its standbys loaded, and carry promotions out
     #[command(hide = true)]
     Agent(Agent),
 }
@@ -53,9 +54,12 @@ pub(crate) struct Agent {
     /// The UID of another RaftCluster of the namespace
     #[arg(long, value_name = "UID")]
     pub(crate) peer: Vec<String>,
-    /// The id of a cluster that this one replaces
-    #[arg(long, value_name = "ID")]
-    pub(crate) promoted_from: Vec<String>,
+    /// The cluster's spec.backup.promotion
+    #[arg(long, value_name = "JSON", value_parser = |json: &str| serde_json::from_str::<PromotionOrder>(json))]
+    pub(crate) promotion: Option<PromotionOrder>,
+    /// The cluster has spec.restoreFrom
+    #[arg(long)]
+    pub(crate) restores_default: bool,
     /// Where it serves its report
     #[arg(long, value_name = "PORT")]
     pub(crate) status_port: u16,

@@ -22,7 +22,7 @@ use crate::local::ports::admin_beside;
 
 const DAY_SECONDS: u64 = 24 * 60 * 60;
 const HOUR_SECONDS: u64 = 60 * 60;
-/// How soon a superseded cluster hears of it. Each round lists the location twice, and requests cost money.
+/// How soon a home hears of a forced promotion. Each round lists the location twice, and requests cost money.
 const AGENT_ROUND: Duration = Duration::from_secs(5);
 
 /// Finds the clusters on this machine.
@@ -189,7 +189,8 @@ impl Agent {
                 namespace: self.cluster_namespace.clone(),
                 object: self.object.clone(),
                 peers: self.peer.iter().cloned().collect(),
-                promoted_from: self.promoted_from.clone(),
+                order: self.promotion.clone(),
+                restores_default: self.restores_default,
             },
             round: AGENT_ROUND,
             status_port: self.status_port,

@@ -1,8 +1,10 @@
 //! What the records of a cluster's backup location mean for it and its layouts: nothing begins empty while its keys may be elsewhere.
 
-use althing_admin::homes::{HomeReport, NameStanding, OtherHome};
+use std::collections::BTreeSet;
+
+use althing_admin::homes::{HomeReport, NameStanding, OtherHome, PromotionOrder, StandbyProgress};
 use althing_crds::names::{ANNOTATION_RESTORE_INTO, DEFAULT_KEYSPACE};
-use althing_crds::{ClusterBackup, LocationStatus, OtherHomeStatus, RaftCluster};
+use althing_crds::{ClusterBackup, LocationStatus, OtherHomeStatus, Promotion, RaftCluster};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::time;
@@ -12,11 +14,42 @@ use crate::model::Held;
 
 /// Names of keyspaces in one message.
 const NAMES_MAX: usize = 5;
+/// A healthy standby stays below this, so its status does not change.
+const LAG_STEP_SECONDS: u64 = 30;
 
 /// The cluster's `spec.backup`, if that records homes.
 #[must_use]
 pub fn location(cluster: &RaftCluster) -> Option<&ClusterBackup> {
     cluster.spec.backup.as_ref().filter(|backup| backup.records_homes())
+}
+
+/// What the agent of the cluster with this id is told of its `spec.backup.promotion`. A forced one counts only at its target.
+#[must_use]
+pub fn order(promotion: &Promotion, id: &str) -> Option<PromotionOrder> {
+    (promotion.to == id || !promotion.force).then(|| PromotionOrder {
+        from: promotion.from.iter().cloned().collect(),
+        to: promotion.to.clone(),
+        keyspaces: promotion.keyspaces.iter().flatten().cloned().collect(),
+        force: promotion.force,
+        id: promotion.id.clone(),
+    })
+}
+
+fn promotion(order: &PromotionOrder) -> Promotion {
+    Promotion {
+        from: order.from.iter().cloned().collect(),
+        to: order.to.clone(),
+        keyspaces: (!order.keyspaces.is_empty()).then(|| order.keyspaces.iter().cloned().collect()),
+        force: order.force,
+        id: order.id.clone(),
+    }
+}
+
+/// `status.standbyLagSeconds` at a time in seconds since 1970.
+#[must_use]
+pub fn lag_seconds(standby: &StandbyProgress, now: u64) -> Option<u64> {
+    let steps = now.saturating_sub(standby.current_at?).div_ceil(LAG_STEP_SECONDS);
+    Some(steps.next_power_of_two() * LAG_STEP_SECONDS)
 }
 
 /// How a keyspace that does not serve goes on.
@@ -31,7 +64,7 @@ pub(crate) enum KeyspaceStart {
 }
 
 fn obstacle(reason: Reason, message: String) -> Obstacle {
-    let stuck = ![Reason::LocationPending, Reason::Restoring].contains(&reason);
+    let stuck = ![Reason::LocationPending, Reason::Restoring, Reason::HandingOver].contains(&reason);
     Obstacle { reason, message, stuck }
 }
 
@@ -39,6 +72,15 @@ fn promote_command(cluster: &RaftCluster) -> String {
     let [name, namespace] =
         [&cluster.metadata.name, &cluster.metadata.namespace].map(|part| part.clone().unwrap_or_default());
     format!("`kubectl althing promote {name} -n {namespace}`")
+}
+
+/// What an agent has said of one name.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NameReport {
+    /// Whose it is.
+    pub standing: NameStanding,
+    /// How far its standby is, if it has one.
+    pub standby: Option<StandbyProgress>,
 }
 
 /// What a location says of a keyspace, for an object that would fill it.
@@ -54,15 +96,26 @@ pub struct NameVerdict {
 impl NameVerdict {
     /// `object` is a layout, a cluster, a restore or a migration.
     #[must_use]
-    pub fn new(cluster: &RaftCluster, keyspace: &str, standing: NameStanding, object: &ObjectMeta) -> Self {
+    pub fn new(
+        cluster: &RaftCluster,
+        keyspace: &str,
+        NameReport { standing, standby }: NameReport,
+        object: &ObjectMeta,
+    ) -> Self {
         let id = cluster.status.as_ref().and_then(|status| status.cluster_id.as_ref());
         let named = object
             .annotations
             .as_ref()
             .and_then(|all| all.get(ANNOTATION_RESTORE_INTO));
         let consent = format!("{ANNOTATION_RESTORE_INTO}={}", id.map_or("", String::as_str));
+        let promote = promote_command(cluster);
+        let hindrance = if let NameStanding::Elsewhere(home) = &standing {
+            Some(standby_obstacle(&promote, keyspace, home, &standby.unwrap_or_default()))
+        } else {
+            hindrance(&promote, &consent, keyspace, &standing)
+        };
         Self {
-            hindrance: hindrance(&promote_command(cluster), &consent, keyspace, &standing),
+            hindrance,
             has_consent: id.is_some() && named == id,
             standing,
         }
@@ -76,14 +129,25 @@ impl NameVerdict {
             NameStanding::Unknown(_)
             | NameStanding::Reserved
             | NameStanding::Elsewhere(_)
+            | NameStanding::Leaving(_)
             | NameStanding::Due(_)
             | NameStanding::Unloadable(_) => self.hindrance.clone(),
             NameStanding::Free
             | NameStanding::Here
+            | NameStanding::Awaited
             | NameStanding::Peer(_)
             | NameStanding::Conflict(_)
             | NameStanding::Unrecorded => None,
         }
+    }
+
+    /// As [`Self::order_obstacle`], for keys that are in no backup. The location has their name first, so that it never begins empty.
+    #[must_use]
+    pub fn import_obstacle(&self, keyspace: &str) -> Option<Obstacle> {
+        let message = format!("the location of spec.backup has not recorded keyspace {keyspace} yet");
+        let is_unrecorded = self.standing == NameStanding::Free && keyspace != DEFAULT_KEYSPACE;
+        self.order_obstacle()
+            .or_else(|| is_unrecorded.then(|| obstacle(Reason::LocationPending, message)))
     }
 
     /// `is_ordered`: a restore or an import is declared for it. `exists`: the keyspace is there, and closed.
@@ -94,20 +158,39 @@ impl NameVerdict {
         match self.standing {
             NameStanding::Unloadable(_) if is_ordered && self.has_consent => KeyspaceStart::AsDeclared,
             NameStanding::Unrecorded if is_ordered => KeyspaceStart::AsDeclared,
-            NameStanding::Due(_) | NameStanding::Unloadable(_) => KeyspaceStart::Closed(obstacle),
-            // A restore that a person has begun has closed it.
-            NameStanding::Here | NameStanding::Peer(_) | NameStanding::Unrecorded if exists => {
-                KeyspaceStart::AsDeclared
+            NameStanding::Due(_) | NameStanding::Unloadable(_) | NameStanding::Elsewhere(_) => {
+                KeyspaceStart::Closed(obstacle)
             }
+            // A restore that a person has begun has closed it.
+            NameStanding::Awaited | NameStanding::Unrecorded if exists => KeyspaceStart::AsDeclared,
             NameStanding::Free
             | NameStanding::Here
             | NameStanding::Reserved
             | NameStanding::Peer(_)
-            | NameStanding::Elsewhere(_)
+            | NameStanding::Awaited
+            | NameStanding::Leaving(_)
             | NameStanding::Conflict(_)
             | NameStanding::Unknown(_)
             | NameStanding::Unrecorded => KeyspaceStart::Refused(obstacle),
         }
+    }
+}
+
+fn standby_obstacle(promote: &str, keyspace: &str, home: &str, standby: &StandbyProgress) -> Obstacle {
+    let state = match (&standby.failure, standby.is_ordered, standby.current_at) {
+        (Some(failure), ..) => format!("its standby here fails: {failure}"),
+        (None, true, Some(_)) => {
+            "its standby here serves once that cluster has consented with `kubectl althing promote --consent`"
+                .to_owned()
+        }
+        (None, true, None) => "its standby here is being loaded for a planned promotion".to_owned(),
+        (None, false, Some(_)) => format!("its standby here serves after {promote}"),
+        (None, false, None) => format!("its standby here is being loaded, and serves after {promote}"),
+    };
+    Obstacle {
+        reason: Reason::HomeElsewhere,
+        message: format!("the home of keyspace {keyspace} is cluster {home}; {state}"),
+        stuck: standby.failure.is_some(),
     }
 }
 
@@ -118,21 +201,25 @@ fn hindrance(promote: &str, consent: &str, keyspace: &str, standing: &NameStandi
             Reason::LocationPending,
             format!("keyspace {keyspace} may have backups, and the location of spec.backup has not answered: {why}"),
         ),
-        NameStanding::Here => (
+        NameStanding::Here | NameStanding::Awaited => (
             Reason::LocationPending,
-            format!("the location of spec.backup still has the last tenant named {keyspace}"),
+            format!("the location of spec.backup does not have the last change of keyspace {keyspace} yet"),
+        ),
+        NameStanding::Leaving(to) => (
+            Reason::HandingOver,
+            format!(
+                "keyspace {keyspace} is closed until cluster {to} has taken it over; if that lasts, `kubectl althing promote --cancel` at either site undoes it"
+            ),
         ),
         NameStanding::Reserved => (
             Reason::HomeElsewhere,
             format!(
-                "other clusters own the location of spec.backup; if they are lost, run {promote}; otherwise name another folder"
+                "only another namespace may create keyspace {keyspace} in the location of spec.backup. Declare it there, or take its place by {promote}, or name another folder"
             ),
         ),
         NameStanding::Elsewhere(home) | NameStanding::Conflict(home) => (
             Reason::HomeElsewhere,
-            format!(
-                "the home of keyspace {keyspace} is cluster {home}; if that is lost, {promote} loads it from its backups"
-            ),
+            format!("the home of keyspace {keyspace} is cluster {home}; if that is lost, run {promote}"),
         ),
         NameStanding::Peer(home) => (
             Reason::HomeElsewhere,
@@ -179,10 +266,14 @@ fn hindrance(promote: &str, consent: &str, keyspace: &str, standing: &NameStandi
 pub struct LocationPlan {
     /// `None` if it has no location.
     pub status: Option<LocationStatus>,
-    /// Why it is not bootstrapped, is stopped, or needs a person.
+    /// Why it is not bootstrapped, or needs a person.
     pub held: Option<Held>,
     /// Why `default` is closed, if it is.
     pub loading: Option<Held>,
+    /// What to tell instead if nothing is wrong with that, because its home is at another site.
+    pub standby: Option<String>,
+    /// The keyspaces that are standbys, and so have no clients.
+    pub standbys: BTreeSet<String>,
 }
 
 fn other_home(home: &OtherHome) -> OtherHomeStatus {
@@ -209,61 +300,59 @@ fn conflict(promote: &str, report: &HomeReport) -> Option<Obstacle> {
 /// For a cluster that has a location. `report` is its agent's last one, and `default` what is known of that keyspace now.
 /// `is_ordered`: a person has ordered a restore of it.
 #[must_use]
-pub fn plan(
-    cluster: &RaftCluster,
-    report: Option<&HomeReport>,
-    default: &NameStanding,
-    is_ordered: bool,
-) -> LocationPlan {
+pub fn plan(cluster: &RaftCluster, report: Option<&HomeReport>, default: NameReport, is_ordered: bool) -> LocationPlan {
     let promote = promote_command(cluster);
     let told = cluster.status.as_ref().and_then(|status| status.location.clone());
     let mut status = told.unwrap_or_default();
     if let Some(report) = report {
         status = LocationStatus {
-            created_at: time(report.created_at).or_else(|| status.created_at.clone()),
-            // A record that has gone opens nothing. After a time without a location, this may be another.
-            superseded_by: status
-                .created_at
-                .and(status.superseded_by)
-                .or_else(|| report.superseded_by.clone()),
+            created_at: time(report.created_at).or(status.created_at),
+            is_promoting: report.is_promoting,
+            request: report.request.as_ref().map(promotion),
             other_homes: report.other_homes.iter().map(other_home).collect(),
         };
     }
-    let superseded = status.superseded_by.as_ref().map(|successor| {
-        let message = format!(
-            "cluster {successor} was promoted in place of this one, so its members are stopped. Their volumes have the writes that \
-             were not saved: to read those, keep all clients away, and remove spec.backup. Otherwise delete this cluster"
-        );
-        obstacle(Reason::Superseded, message)
-    });
-    let is_loaded = matches!(default, NameStanding::Due(_) | NameStanding::Unloadable(_));
-    let verdict = NameVerdict::new(cluster, DEFAULT_KEYSPACE, default.clone(), &cluster.metadata);
+    let verdict = NameVerdict::new(cluster, DEFAULT_KEYSPACE, default, &cluster.metadata);
     let hindrance = if is_ordered {
         verdict.order_obstacle()
     } else {
         verdict.hindrance
     };
     let exists = cluster.status.as_ref().is_some_and(|status| status.bootstrapped);
-    let (loading, unborn) = match hindrance {
-        Some(_) if is_loaded => (hindrance, None),
-        Some(_) | None => (None, hindrance.filter(|_| !exists)),
-    };
-    LocationPlan {
+    let mut plan = LocationPlan {
         status: Some(status),
-        held: superseded
-            .or(unborn)
-            .or_else(|| conflict(&promote, report?))
-            .map(Held::from),
-        loading: loading.map(Held::from),
+        standbys: report
+            .iter()
+            .flat_map(|report| report.standbys.keys())
+            .cloned()
+            .collect(),
+        ..LocationPlan::default()
+    };
+    match (verdict.standing, hindrance) {
+        (NameStanding::Reserved, Some(_)) => {
+            plan.standby = Some(format!(
+                "another namespace owns the location of spec.backup, so this cluster is its standby until {promote}; for a cluster of \
+                 its own, name another folder"
+            ));
+        }
+        (NameStanding::Elsewhere(_), Some(standby)) if !standby.stuck => plan.standby = Some(standby.message),
+        (
+            NameStanding::Elsewhere(_) | NameStanding::Leaving(_) | NameStanding::Due(_) | NameStanding::Unloadable(_),
+            closed,
+        ) => {
+            plan.loading = closed.map(Held::from);
+        }
+        (_, unborn) => plan.held = unborn.filter(|_| !exists).map(Held::from),
     }
-}
-
-/// The status of a cluster that has no location now. A superseded one is to stop at once if its file is applied again.
-#[must_use]
-pub fn without_location(cluster: &RaftCluster) -> Option<LocationStatus> {
-    let superseded_by = cluster.status.as_ref()?.location.as_ref()?.superseded_by.clone();
-    superseded_by.is_some().then(|| LocationStatus {
-        superseded_by,
-        ..LocationStatus::default()
-    })
+    let unclosed = |report: &HomeReport| {
+        let message = format!("a promotion waits, because {}", report.handover_failure.as_ref()?);
+        Some(Held {
+            reason: Reason::HandingOver,
+            message,
+            passes: false,
+        })
+    };
+    let trouble = report.and_then(|report| conflict(&promote, report).map(Held::from).or_else(|| unclosed(report)));
+    plan.held = plan.held.or(trouble);
+    plan
 }

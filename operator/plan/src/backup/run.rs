@@ -10,7 +10,7 @@ use althing_admin::{KeyspaceRequest, KeyspaceState, KeyspaceStatus, LayoutStatus
 use althing_crds::names::{DEFAULT_KEYSPACE, TEST_KEYSPACE};
 
 use super::conditions;
-use crate::layout::{ClusterSeen, ObservedMap, Obstacle, StopCause};
+use crate::layout::{ClusterSeen, ObservedMap, Obstacle};
 use crate::{ConditionState, ConditionStatus, Reason};
 
 /// How many times the size of the saved keyspace each member must have free for a test. The keys pass through the log
@@ -458,11 +458,7 @@ fn begin(wanted: &Wanted, observed: &RunObserved) -> RunPlan {
             format!("RaftCluster {name} is not bootstrapped yet: see its conditions"),
         );
     }
-    if cluster.stopped == Some(StopCause::Superseded) {
-        let message = format!("RaftCluster {name} has been replaced: no member runs");
-        return RunPlan::wait(Reason::Superseded, message);
-    }
-    if cluster.stopped.is_some() {
+    if cluster.hibernating {
         let message = format!("spec.members of RaftCluster {name} is 0: no member runs");
         return RunPlan::wait(Reason::Hibernating, message);
     }

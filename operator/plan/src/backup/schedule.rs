@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::conditions;
 use super::run::Work;
-use crate::layout::{ClusterSeen, StopCause};
+use crate::layout::ClusterSeen;
 use crate::{ConditionState, ConditionStatus, Reason};
 
 /// How long one run follows the keyspace. The next one has the program of the operator's own release, and goes on where the
@@ -272,15 +272,10 @@ fn hindrance(schedule: &Schedule, cluster: Option<ClusterSeen>) -> Option<Hindra
         Some(cluster) if cluster.deleting => is(Reason::ClusterDeleting, "the cluster is being deleted", false),
         Some(cluster) if !cluster.bootstrapped => is(
             Reason::NotBootstrapped,
-            "the cluster is not bootstrapped yet, or is being restored",
+            "the cluster is not bootstrapped yet, is being restored, or has only standbys",
             false,
         ),
-        Some(cluster) if cluster.stopped == Some(StopCause::Superseded) => is(
-            Reason::Superseded,
-            "the cluster has been replaced, and its successor saves the tenants",
-            false,
-        ),
-        Some(cluster) if cluster.stopped.is_some() => is(
+        Some(cluster) if cluster.hibernating => is(
             Reason::Hibernating,
             "spec.members of the cluster is 0: nothing changes that could be saved",
             false,

@@ -412,12 +412,15 @@ fn ready(desired: &Desired, observed: &Observed, plan: &Plan, members: &[MemberR
         return state(kind, False, Reason::QuorumLost, lost);
     }
     if desired.members == 0 && members.is_empty() {
-        return hibernating(desired, kind, True);
+        return hibernating(kind, True);
     }
     let declared = usize::try_from(desired.members).expect("invariant: at most 1,000 members");
     let voting = members.iter().filter(|row| row.ready && row.role.is_promoted()).count();
     let serve = if desired.is_large() { "serve" } else { "vote and serve" };
-    if voting == declared && members.len() == declared {
+    let is_complete = voting == declared && members.len() == declared;
+    if let Some(message) = desired.standby.clone().filter(|_| is_complete) {
+        state(kind, False, Reason::HomeElsewhere, message)
+    } else if is_complete {
         state(
             kind,
             True,
@@ -435,10 +438,7 @@ fn ready(desired: &Desired, observed: &Observed, plan: &Plan, members: &[MemberR
 }
 
 /// The condition of a cluster that is to have no members, and has none.
-pub(crate) fn hibernating(desired: &Desired, kind: ConditionKind, status: ConditionStatus) -> ConditionState {
-    if let Some(held) = desired.held.iter().find(|held| held.reason == Reason::Superseded) {
-        return state(kind, status, held.reason, held.message.clone());
-    }
+pub(crate) fn hibernating(kind: ConditionKind, status: ConditionStatus) -> ConditionState {
     let message = "spec.members is 0: no member runs, and their volumes are kept".to_owned();
     state(kind, status, Reason::Hibernating, message)
 }
@@ -460,6 +460,9 @@ fn available(desired: &Desired, observed: &Observed, ready_members: u32) -> Cond
             reason,
             "clients are refused until the keyspace default is loaded".to_owned(),
         )
+    } else if observed.consensus.is_some() && desired.standby.is_some() {
+        let message = "the keyspace default is a standby, and refuses clients".to_owned();
+        state(kind, False, Reason::HomeElsewhere, message)
     } else if observed.consensus.is_some() && all_refuse {
         state(
             kind,
@@ -477,7 +480,7 @@ fn available(desired: &Desired, observed: &Observed, ready_members: u32) -> Cond
             "there is a leader, and no member is ready on the Service".to_owned(),
         )
     } else if desired.members == 0 {
-        hibernating(desired, kind, False)
+        hibernating(kind, False)
     } else if observed.bootstrapped {
         state(
             kind,
@@ -607,7 +610,7 @@ fn quorum_healthy(desired: &Desired, observed: &Observed, plan: &Plan) -> Condit
     use ConditionStatus::{False, True, Unknown};
     let kind = ConditionKind::QuorumHealthy;
     if desired.members == 0 && observed.consensus.is_none() {
-        return hibernating(desired, kind, Unknown);
+        return hibernating(kind, Unknown);
     }
     match &observed.consensus {
         Some(consensus) => {

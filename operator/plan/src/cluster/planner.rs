@@ -151,11 +151,6 @@ fn start_lost_pods(draft: &mut Draft<'_>) {
 fn hibernate(draft: &mut Draft<'_>) {
     let observed = draft.observed;
     // The cluster does not need the data of a member that has left it.
-    let cause = if draft.is_held(Reason::Superseded) {
-        "the cluster has been replaced"
-    } else {
-        "spec.members is 0"
-    };
     let has_left = |slot: &Slot| {
         let report = slot.report.as_ref();
         report.is_some_and(|Report { member_id, .. }| {
@@ -175,7 +170,7 @@ fn hibernate(draft: &mut Draft<'_>) {
         let cluster = draft.desired.name.clone();
         let names: Vec<String> = doomed.iter().map(|ordinal| draft.name(*ordinal)).collect();
         let finding = format!(
-            "{cause}, but volumes are being deleted, and their data would go with the pods of {}",
+            "spec.members is 0, but volumes are being deleted, and their data would go with the pods of {}",
             names.join(" and ")
         );
         let give_up = draft.command(Action::DeletePod, *first, Precondition::DataUnwanted);
@@ -196,7 +191,7 @@ fn hibernate(draft: &mut Draft<'_>) {
             Workload::Pending { .. } | Workload::Running | Workload::Failed { .. } | Workload::Ended { .. } => draft
                 .step(
                     Step::StopMember(*ordinal),
-                    format!("{cause}; {name} keeps its volume and comes back with it"),
+                    format!("spec.members is 0; {name} keeps its volume and comes back with it"),
                 ),
         }
     }

@@ -58,7 +58,7 @@ pub(crate) fn enough_space(desired: &Desired, observed: &Observed) -> ConditionS
         .filter_map(|(ordinal, slot)| Some((ordinal.member(&desired.name), slot.report.as_ref()?)))
         .collect();
     if reports.is_empty() && desired.members == 0 {
-        return hibernating(desired, kind, Unknown);
+        return hibernating(kind, Unknown);
     }
     if reports.is_empty() {
         let message = "no member says how full its volume is".to_owned();

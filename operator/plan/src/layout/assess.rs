@@ -73,6 +73,7 @@ pub fn assess(
     let obstacle = plan.obstacle.as_ref().or(refused);
     let mut conditions = match obstacle {
         Some(obstacle) if obstacle.reason == Reason::Hibernating => hibernating(&obstacle.message),
+        Some(obstacle) if obstacle.reason == Reason::HomeElsewhere && !obstacle.stuck => standby(&obstacle.message),
         Some(obstacle) if obstacle.reason != Reason::Paused => hindered(obstacle),
         Some(_) | None => match (layout, present) {
             (Some(layout), Some(present)) => {
@@ -141,6 +142,16 @@ fn hibernating(message: &str) -> Vec<ConditionState> {
         state(ConditionKind::Progressing, ConditionStatus::False),
         state(ConditionKind::Degraded, ConditionStatus::False),
     ])
+}
+
+/// It serves nobody, and nothing is wrong or under way.
+fn standby(message: &str) -> Vec<ConditionState> {
+    let kinds = [
+        ConditionKind::Ready,
+        ConditionKind::Progressing,
+        ConditionKind::Degraded,
+    ];
+    conditions(kinds.map(|kind| (kind, ConditionStatus::False, Reason::HomeElsewhere, message.to_owned())))
 }
 
 fn waiting(reason: Reason, message: String) -> Vec<ConditionState> {

@@ -61,8 +61,8 @@ pub struct ClusterSeen {
     pub paused: bool,
     /// Whether the cluster is being deleted, with all its keyspaces.
     pub deleting: bool,
-    /// Why the cluster is to have no members. Its volumes keep the keyspaces.
-    pub stopped: Option<StopCause>,
+    /// Whether `spec.members` is 0.
+    pub hibernating: bool,
 }
 
 impl From<Obstacle> for crate::model::Held {
@@ -73,15 +73,6 @@ impl From<Obstacle> for crate::model::Held {
             passes: !stuck,
         }
     }
-}
-
-/// Why no member of a cluster is to run.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum StopCause {
-    /// `spec.members` is 0.
-    Declared,
-    /// Another cluster was promoted in its place.
-    Superseded,
 }
 
 /// The answer of the meta group's leader.
@@ -285,12 +276,7 @@ pub fn plan(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan 
             // Without them, other clients would get into a new keyspace.
             Err(message) => LayoutPlan::obstacle(Reason::ClientCARefused, message.clone(), true),
         },
-        ObservedMap::NoLeader if cluster.stopped == Some(StopCause::Superseded) => LayoutPlan::obstacle(
-            Reason::Superseded,
-            format!("RaftCluster {} has been replaced: see its conditions", desired.cluster),
-            true,
-        ),
-        ObservedMap::NoLeader if cluster.stopped.is_some() => LayoutPlan::obstacle(
+        ObservedMap::NoLeader if cluster.hibernating => LayoutPlan::obstacle(
             Reason::Hibernating,
             format!(
                 "spec.members of RaftCluster {} is 0: no member runs, and the volumes keep the keyspace",

@@ -112,6 +112,7 @@ impl World {
     pub(crate) fn new(members: u32) -> Self {
         Self {
             desired: Desired {
+                standby: None,
                 name: "x".into(),
                 members,
                 paused: false,

@@ -38,6 +38,8 @@ pub(super) struct PlannedCluster {
     pub(super) plan: Plan,
     /// `None` before their watches have reported.
     pub(super) tenants: Option<ClusterTenants>,
+    /// The keyspaces that follow another site, and have no clients here.
+    pub(super) standbys: std::collections::BTreeSet<String>,
     /// Empty before [`Self::await_services`].
     pub(super) withdrawal: Withdrawal,
 }
@@ -54,8 +56,11 @@ impl PlannedCluster {
     ) -> Self {
         let key = format!("{}/{}", apply::namespace(cluster), cluster.name);
         let standing = context.standings().get(&key).cloned();
-        let restoring = initial::restore_cluster(context, raw, answers.loading).await;
-        let restoring = location.loading.filter(|_| answers.loading == Some(true)).or(restoring);
+        let standby = location.standby.filter(|_| answers.loading != Some(false));
+        let restoring = match location.loading.filter(|_| answers.loading == Some(true)) {
+            None if standby.is_none() => initial::restore_cluster(context, raw, answers.loading).await,
+            closed => closed,
+        };
         let mut world = observe(context.admin(&key), raw, cluster, objects, answers);
         let mut notes = context.notes().get(&key).cloned().unwrap_or_default();
         world.observed.told_hours = notes.told_hours;
@@ -108,10 +113,7 @@ impl PlannedCluster {
             });
         }
         desired.held.extend(restoring.into_iter().chain(location.held));
-        // Its clients would write to keys that another cluster serves.
-        if desired.held.iter().any(|held| held.reason == Reason::Superseded) {
-            desired.members = 0;
-        }
+        desired.standby = standby;
         let plan = plan(&desired, &world.observed);
         Self {
             withdrawal: Withdrawal::default(),
@@ -124,6 +126,7 @@ impl PlannedCluster {
             rejected_image,
             backup: raw.spec.backup.clone(),
             location: location.status,
+            standbys: location.standbys,
             desired,
             plan,
         }

@@ -189,6 +189,7 @@ fn for_clients(serves: &BTreeMap<String, bool>, cluster: &str, planned: &Planned
     let each = serves.iter();
     each.map(|(keyspace, serves)| (keyspace.clone(), *serves && is_reached(keyspace)))
         .chain(unserved.map(|keyspace| (keyspace.clone(), false)))
+        .filter(|(keyspace, _)| !planned.standbys.contains(keyspace))
         .collect()
 }
 

@@ -1,17 +1,16 @@
 //! Writes what changes, on and on.
 
-use super::segment::{End, MARK_SECONDS, Segment};
-use super::{Backups, FullBackupTurns, Stored, is_due};
+use super::segment::{End, Segment};
+use super::{Backups, FullBackupTurns, Stored, TRIES_MAX, is_due};
 use crate::catalog::{self, made};
-use crate::manifest::Mark;
+use crate::manifest::{Manifest, Mark};
 use crate::source::{ChangeStream, Head};
 use crate::{BackupError, LoginNeed, Revision, Users};
+use std::convert::Infallible;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-
-/// Marks that are taken during one full backup: those of three hours.
-const SAMPLES_MAX: usize = 3_600;
 
 /// When a backup that goes on and on does what.
 #[derive(Clone, Copy, Debug)]
@@ -52,10 +51,19 @@ impl Backups<'_> {
         tell: &(dyn Fn(Mark) + Sync),
         pruned: &Notify,
     ) -> Result<(), BackupError> {
+        let mut compactions = 0;
         loop {
-            match self.follow_changes(position, turns, rhythm, warn, tell, pruned).await {
+            let followed = async {
+                let stored = self.stored().await?;
+                stored.unreadable.iter().for_each(|backup| warn(&backup.to_string()));
+                let (first, stored) = self.begin(stored, turns, compactions > 0).await?;
+                compactions = 0;
+                self.follow_changes(position.insert(first), stored, (turns, rhythm), warn, tell, pruned)
+                    .await
+            };
+            match followed.await {
                 // All keys are written again, and what was before them cannot be restored to each revision.
-                Err(BackupError::Compacted { .. }) => drop(turns.run(self.full(&mut self.stored().await?)).await?),
+                Err(BackupError::Compacted { .. }) if compactions < TRIES_MAX => compactions += 1,
                 ended => return ended,
             }
         }
@@ -117,88 +125,144 @@ impl Backups<'_> {
         catalog::newest_full(stored.of(self.writer)).map_or(0, made)
     }
 
-    /// Writes all keys, and returns their revision. No change is read meanwhile, so it asks the keyspace for the times of its revisions.
-    async fn timed_full(
+    async fn position(
         &self,
-        stored: &mut Stored,
-        rhythm: Rhythm,
-        marks: &mut Vec<Mark>,
-    ) -> Result<Revision, BackupError> {
-        let sample = async {
-            while marks.len() < SAMPLES_MAX {
-                tokio::time::sleep(rhythm.segment.min(Duration::from_secs(MARK_SECONDS))).await;
-                if let Ok(head) = self.source.head().await {
-                    let (time, revision) = ((self.now)(), head.revision.0);
-                    marks.push(Mark { time, revision });
-                }
-            }
-            std::future::pending().await
-        };
-        tokio::select! {
-            full = self.full(stored) => Ok(full?.content.through()),
-            never = sample => never,
+        head: &Head,
+        after: Revision,
+        saved: Option<Users>,
+    ) -> Result<FollowerPosition, BackupError> {
+        Ok(FollowerPosition {
+            stream: self.source.changes(after).await?,
+            segment: Segment::after(after),
+            saved,
+            all_through: after,
+            known: head.revision,
+            head: head.clone(),
+        })
+    }
+
+    /// Goes on from the writer's backups, or else writes all keys. Changes are read meanwhile, before a compaction takes them.
+    async fn begin(
+        &self,
+        mut stored: Stored,
+        turns: &FullBackupTurns,
+        is_compacted: bool,
+    ) -> Result<(FollowerPosition, Stored), BackupError> {
+        let head = self.source.head().await?;
+        if let Some(after) = self.end(&stored, &head).filter(|_| !is_compacted) {
+            return Ok((
+                self.position(&head, after, self.saved_users(&stored).await).await?,
+                stored,
+            ));
         }
+        let mut withheld = Vec::new();
+        let first = async {
+            let head = self.source.head().await?;
+            let mut position = self.position(&head, head.revision, self.source.users().await?).await?;
+            tokio::select! {
+                biased;
+                full = self.full_at(&mut stored, &head) => full.map(drop)?,
+                Err(error) = self.withhold(&mut position, &mut withheld) => return Err(error),
+            }
+            Ok(position)
+        };
+        let mut position = turns.run(first).await?;
+        for manifest in withheld {
+            self.check_source(&position.head, manifest.content.through()).await?;
+            self.write_manifest(&manifest).await?;
+            stored.own.push(manifest);
+        }
+        position.saved = self.saved_users(&stored).await;
+        Ok((position, stored))
+    }
+
+    /// Writes large segments without their manifests: a restore would take segments without their full backup for a gap.
+    async fn withhold(
+        &self,
+        position: &mut FollowerPosition,
+        withheld: &mut Vec<Manifest>,
+    ) -> Result<Infallible, BackupError> {
+        let FollowerPosition {
+            head,
+            stream,
+            segment,
+            saved,
+            known,
+            ..
+        } = position;
+        loop {
+            self.gather(&mut **stream, segment, End::Size, *known).await?;
+            let present = self.present_users(saved.as_ref()).await?;
+            withheld.extend(
+                self.write_changes(head, segment, saved.as_ref(), present.as_ref())
+                    .await?,
+            );
+            *segment = Segment::after(segment.through);
+        }
+    }
+
+    /// Writes all keys again, and deletes what is not kept. Returns their revision and their users.
+    async fn renew(
+        &self,
+        turns: &FullBackupTurns,
+        warn: &(dyn Fn(&str) + Sync),
+    ) -> Result<(Revision, Option<Users>), BackupError> {
+        let full = async {
+            let mut stored = self.stored().await?;
+            Ok::<_, BackupError>((self.full(&mut stored).await?.content.through(), stored))
+        };
+        let (through, stored) = turns.run(full).await?;
+        let users = self.saved_users(&stored).await;
+        if self.writer.retention.is_some()
+            && let Err(error) = self.expire(stored).await
+        {
+            warn(&format!("older backups are not deleted: {error}"));
+        }
+        Ok((through, users))
     }
 
     async fn follow_changes(
         &self,
-        position: &mut Option<FollowerPosition>,
-        turns: &FullBackupTurns,
-        rhythm: Rhythm,
+        position: &mut FollowerPosition,
+        stored: Stored,
+        (turns, rhythm): (&FullBackupTurns, Rhythm),
         warn: &(dyn Fn(&str) + Sync),
         tell: &(dyn Fn(Mark) + Sync),
         pruned: &Notify,
     ) -> Result<(), BackupError> {
-        let mut stored = self.stored().await?;
-        stored.unreadable.iter().for_each(|backup| warn(&backup.to_string()));
-        let head = self.source.head().await?;
-        let mut segment = Segment::after(Revision(0));
-        let after = match self.end(&stored, &head) {
-            Some(after) => after,
-            None => {
-                turns
-                    .run(self.timed_full(&mut stored, rhythm, &mut segment.sampled))
-                    .await?
-            }
-        };
-        (segment.after, segment.through) = (after, after);
-        let position = position.insert(FollowerPosition {
-            stream: self.source.changes(after).await?,
-            segment,
-            saved: self.saved_users(&stored).await,
-            all_through: after,
-            known: head.revision,
-            head,
-        });
         let mut last_full = self.last_full(&stored);
         if let Some([_, newest]) = catalog::window(stored.of(self.writer)) {
             tell(newest);
         }
         // Manifests of a month need much memory, and the next full backup lists them anew.
         drop(stored);
+        let end = || End::Time(Instant::now() + rhythm.segment);
         loop {
-            // Until it has a turn, it goes on with the changes.
             if is_due(last_full, rhythm.full_seconds, (self.now)()) && turns.has_room() {
-                let full = async {
-                    let mut stored = self.stored().await?;
-                    position.all_through = self
-                        .timed_full(&mut stored, rhythm, &mut position.segment.sampled)
-                        .await?;
-                    Ok::<_, BackupError>(stored)
+                let is_renewed = AtomicBool::new(false);
+                let renewal = async {
+                    let renewed = self.renew(turns, warn).await?;
+                    is_renewed.store(true, Ordering::Relaxed);
+                    pruned.notify_one();
+                    Ok::<_, BackupError>((renewed, (self.now)()))
                 };
-                let stored = turns.run(full).await?;
-                position.saved = self.saved_users(&stored).await;
-                last_full = (self.now)();
-                if self.writer.retention.is_some()
-                    && let Err(error) = self.expire(stored).await
+                let segments = async {
+                    while !is_renewed.load(Ordering::Relaxed) {
+                        self.save_segment(position, end(), tell).await?;
+                    }
+                    Ok(())
+                };
+                let (((through, users), time), ()) = futures::try_join!(renewal, segments)?;
+                (position.all_through, last_full) = (through, time);
+                if users != position.saved
+                    && let Some(present) = self.present_users(position.saved.as_ref()).await?
                 {
-                    warn(&format!("older backups are not deleted: {error}"));
+                    // A restore may take either.
+                    let at = position.segment.after.max(through);
+                    position.saved = self.save_users(&position.head, at, None, Some(present)).await?;
                 }
-                pruned.notify_one();
-                position.known = self.check_source(&position.head, position.segment.after).await?;
             }
-            let end = End::Time(Instant::now() + rhythm.segment);
-            self.save_segment(position, end, tell).await?;
+            self.save_segment(position, end(), tell).await?;
         }
     }
 
@@ -229,15 +293,12 @@ impl Backups<'_> {
         let written = self
             .write_segment(head, segment, saved.as_ref(), present.as_ref())
             .await?;
-        let mut sampled = std::mem::take(&mut segment.sampled);
-        sampled.retain(|mark| mark.revision > reached.0);
         let confirmed = segment.idle.filter(|_| written.is_none());
         *segment = Segment::after(
             written
                 .as_ref()
                 .map_or(segment.after, |written| written.content.through()),
         );
-        segment.sampled = sampled;
         let revision = segment.after.0;
         segment.idle = current.map(|time| Mark { time, revision }).or(confirmed);
         if let Some(newest) = if written.is_some() { seen } else { segment.idle } {

@@ -9,7 +9,7 @@ use crate::{BackupError, Change, LoadBatch, LoginNeed, OBJECT_BYTES, Revision, U
 use tokio::time::Instant;
 
 /// Seconds between two marks of a segment: how exactly a time can be restored. The rest of the allowed gap is for delays.
-pub(super) const MARK_SECONDS: u64 = MARK_GAP_SECONDS_MAX - 2;
+const MARK_SECONDS: u64 = MARK_GAP_SECONDS_MAX - 2;
 
 /// Changes of a segment to be.
 pub(super) struct Segment {
@@ -18,8 +18,6 @@ pub(super) struct Segment {
     pub(super) through: Revision,
     /// Until when nothing had changed after the segment before.
     pub(super) idle: Option<Mark>,
-    /// From before the reader went on, of this segment and later ones: the keyspace was asked during a full backup.
-    pub(super) sampled: Vec<Mark>,
     /// None while the reader is behind: the time at which it reads a change then says nothing.
     marks: Vec<Mark>,
     /// The newest mark, which `marks` may lack.
@@ -35,6 +33,8 @@ pub(super) enum End {
     Revision(Revision),
     /// At this time.
     Time(Instant),
+    /// Only then.
+    Size,
 }
 
 /// Of several marks with one revision, the first and the last are enough.
@@ -53,7 +53,6 @@ impl Segment {
             after,
             through: after,
             idle: None,
-            sampled: Vec::new(),
             marks: Vec::new(),
             seen: None,
             changed_at: None,
@@ -88,6 +87,7 @@ impl Backups<'_> {
             let next = match end {
                 End::Revision(last) if segment.through >= last => break,
                 End::Revision(_) => newer(stream, segment.through, BEHIND_MAX).await?,
+                End::Size => stream.next().await?,
                 End::Time(time) => match tokio::time::timeout_at(time, stream.next()).await {
                     Ok(next) => next?,
                     Err(_) => break,
@@ -119,6 +119,21 @@ impl Backups<'_> {
         saved: Option<&Users>,
         present: Option<&Users>,
     ) -> Result<Option<Manifest>, BackupError> {
+        let manifest = self.write_changes(head, segment, saved, present).await?;
+        if let Some(manifest) = &manifest {
+            self.write_manifest(manifest).await?;
+        }
+        Ok(manifest)
+    }
+
+    /// The same without its manifest, so that it is no backup yet.
+    pub(super) async fn write_changes(
+        &self,
+        head: &Head,
+        segment: &Segment,
+        saved: Option<&Users>,
+        present: Option<&Users>,
+    ) -> Result<Option<Manifest>, BackupError> {
         if segment.batch.is_empty() {
             return Ok(None);
         }
@@ -131,8 +146,7 @@ impl Backups<'_> {
         // The heartbeat that has `idle` is deleted for a later one, so a reader that is behind keeps that mark too.
         let mut marks = segment.marks.clone();
         segment.seen.into_iter().for_each(|seen| add_mark(&mut marks, seen));
-        let sampled = segment.sampled.iter().filter(|mark| mark.revision <= segment.through.0);
-        marks.splice(..0, segment.idle.into_iter().chain(sampled.copied()));
+        marks.splice(..0, segment.idle);
         let is_late = marks.is_empty();
         let mut manifest = self.manifest(head, content, self.format(self.tenant.cloned(), is_late)?);
         // Users that this login may not read must not count as open by what another writer has saved.
@@ -151,7 +165,6 @@ impl Backups<'_> {
         if let Some(users) = users {
             self.write_users(&mut manifest, users).await?;
         }
-        self.write_manifest(&manifest).await?;
         (self.report)(progress);
         Ok(Some(manifest))
     }

@@ -133,6 +133,10 @@ async fn catch_up(import: &mut Import<'_>) {
 
 #[async_trait]
 impl Source for Move {
+    async fn row(&self, _: Bytes, _: Revision) -> Result<Option<Row>, BackupError> {
+        unreachable!("an import reads only pages")
+    }
+
     async fn head(&self) -> Result<Head, BackupError> {
         Ok(Head {
             cluster: String::new(),

@@ -2,11 +2,12 @@
 
 use super::fleet::{id, save, tenant, write_index};
 use super::*;
-use crate::homes::{HomeRecords, OwnCluster, newest_backups};
-use althing_admin::homes::HomeReport;
+use crate::homes::{ClusterView, HomeDuty, HomeRecords, OwnCluster, StandbyState, newest_backups};
+use althing_admin::closure::Closure;
 use althing_admin::homes::NameStanding::{
-    Conflict, Due, Elsewhere, Free, Here, Peer, Reserved, Unloadable, Unrecorded,
+    Awaited, Conflict, Due, Elsewhere, Free, Here, Leaving, Peer, Reserved, Unloadable, Unrecorded,
 };
+use althing_admin::homes::{HomeReport, PromotionOrder};
 use althing_admin::migration::{Departure, DeparturePhase};
 use althing_admin::tenants::{PurgedTenant, TenantInfo, TenantList, TenantPhase};
 
@@ -16,6 +17,7 @@ const NOW: u64 = 1_000;
 struct Cluster {
     own: OwnCluster,
     list: Option<TenantList>,
+    standbys: BTreeMap<String, StandbyState>,
 }
 
 impl Cluster {
@@ -27,14 +29,69 @@ impl Cluster {
             namespace: "shop".to_owned(),
             object: object(&number),
             peers: peers.iter().map(object).collect(),
-            promoted_from: Vec::new(),
+            ..OwnCluster::default()
         };
-        Self { own, list: None }
+        Self {
+            own,
+            list: None,
+            standbys: BTreeMap::new(),
+        }
     }
 
     fn promoted(mut self, from: &[u64]) -> Self {
-        self.own.promoted_from = from.iter().copied().map(id).collect();
+        self.own.order = Some(PromotionOrder {
+            from: from.iter().copied().map(id).collect(),
+            to: self.own.id.clone(),
+            force: true,
+            ..PromotionOrder::default()
+        });
         self
+    }
+
+    fn view(&self, now: u64) -> ClusterView<'_> {
+        ClusterView {
+            own: &self.own,
+            list: self.list.as_ref(),
+            standbys: &self.standbys,
+            now,
+        }
+    }
+
+    async fn duty(&self, storage: &Storage, name: &str) -> Option<HomeDuty> {
+        let mut records = HomeRecords::new(storage);
+        records.update(&self.view(NOW)).await.unwrap();
+        records.table().duty(&self.own, self.list.as_ref()?.named(name)?)
+    }
+
+    fn follows(&mut self, name: &str, cluster: u64, through: i64) {
+        self.has(&tenant(name, self.own.id.parse().unwrap(), 9).0, TenantPhase::Loading);
+        let (cluster, through) = (id(cluster), Revision(through));
+        self.standbys
+            .insert(name.to_owned(), StandbyState::Loaded { cluster, through });
+    }
+
+    /// Does its part of a planned promotion.
+    async fn close(&mut self, storage: &Storage, info: &TenantInfo, revision: i64) {
+        let Some(HomeDuty::HandOver {
+            generation,
+            is_forced: false,
+        }) = self.duty(storage, &info.name).await
+        else {
+            panic!("{} is not to be handed over", info.name);
+        };
+        let closure = Some(Closure {
+            generation,
+            operation: 1,
+            closed_at: Some(NOW),
+            saved_revision: Some(revision),
+        });
+        self.has(
+            &TenantInfo {
+                closure,
+                ..info.clone()
+            },
+            TenantPhase::Loading,
+        );
     }
 
     fn list(&mut self) -> &mut TenantList {
@@ -74,7 +131,7 @@ impl Cluster {
 
     async fn round(&self, storage: &Storage) -> HomeReport {
         let mut records = HomeRecords::new(storage);
-        let contents = records.update(&self.own, self.list.as_ref(), NOW).await.unwrap();
+        let contents = records.update(&self.view(NOW)).await.unwrap();
         records.table().report(&self.own, self.list.as_ref(), &contents)
     }
 
@@ -83,7 +140,7 @@ impl Cluster {
         let closed = tenant(name, self.own.id.parse().unwrap(), 9).0;
         self.has(&closed, TenantPhase::Loading);
         let mut records = HomeRecords::new(storage);
-        records.update(&self.own, self.list.as_ref(), NOW).await.unwrap();
+        records.update(&self.view(NOW)).await.unwrap();
         Ok(newest_backups(storage, records.table(), &self.own, name).await?.cluster)
     }
 }
@@ -107,16 +164,14 @@ async fn save_at(storage: &Storage, tenant: &(TenantInfo, Etcd), cluster: u64, n
 }
 
 #[tokio::test]
-async fn the_same_files_at_a_second_site_get_nothing_and_leave_no_trace() {
+async fn the_same_files_at_a_second_site_get_nothing() {
     let (storage, first, _) = first_day().await;
-    let before = storage.names("_homes").await.unwrap();
     let second = Cluster::declared(5, "cp", &[]).round(&storage).await;
     let standings = ["default", "blue", "new"].map(|name| second.standing(name));
     assert_eq!(standings, [Elsewhere(id(1)), Elsewhere(id(1)), Reserved]);
     let others = Vec::from_iter(second.other_homes.iter().map(|one| (&one.cluster, one.keyspaces)));
     assert_eq!(others, [(&id(1), 2)]);
     assert_eq!(second.other_homes[0].name.as_deref(), Some("shop/cp"));
-    assert_eq!(storage.names("_homes").await.unwrap(), before);
 
     let own = first.round(&storage).await;
     assert_eq!(["blue", "new"].map(|name| own.standing(name)), [Here, Free]);
@@ -139,7 +194,7 @@ async fn of_two_sites_that_begin_or_are_promoted_at_once_one_gets_the_names() {
         [one.standing("blue"), other.standing("blue")],
         [Due(None), Elsewhere(id(5))]
     );
-    assert_eq!(first.round(&storage).await.superseded_by, Some(id(5)));
+    assert_eq!(first.round(&storage).await.standing("blue"), Leaving(id(5)));
 }
 
 #[tokio::test]
@@ -161,7 +216,7 @@ async fn each_promotion_loads_the_newest_saved_state_and_an_old_order_takes_noth
     assert_eq!(second.take(&storage, "blue").await, Ok(id(1)));
     // The former home is alive, and has not heard of it.
     first.serve(&storage, "late").await;
-    assert_eq!(second.round(&storage).await.standing("late"), Unrecorded);
+    assert_eq!(second.round(&storage).await.standing("late"), Elsewhere(id(1)));
 
     // The second site is lost before it has saved anything.
     let mut third = Cluster::declared(6, "cp", &[]).promoted(&[5]);
@@ -175,7 +230,7 @@ async fn each_promotion_loads_the_newest_saved_state_and_an_old_order_takes_noth
     fourth = fourth.promoted(&[6]);
     assert_eq!(fourth.take(&storage, "blue").await, Ok(id(6)));
     assert_eq!(fourth.take(&storage, "default").await, Ok(id(1)));
-    assert_eq!(third.round(&storage).await.superseded_by, Some(id(7)));
+    assert_eq!(third.round(&storage).await.standing("blue"), Leaving(id(7)));
 }
 
 #[tokio::test]
@@ -206,7 +261,7 @@ async fn only_a_purge_frees_a_name() {
     first.has(&blue.0, TenantPhase::Loading);
     assert_eq!(
         first.round(&storage).await.standing("blue"),
-        Here,
+        Awaited,
         "a person restores it"
     );
     first.list().tenants.retain(|one| one.name != "blue");
@@ -270,9 +325,9 @@ async fn old_versions_go_and_an_idle_table_is_written_again_each_day() {
     let before = storage.names("_homes").await.unwrap();
     assert!(before.len() < 10, "{before:?}");
     let (mut records, later) = (HomeRecords::new(&storage), NOW + crate::RENEWAL_SECONDS);
-    records.update(&first.own, None, later - 1).await.unwrap();
+    records.update(&first.view(later - 1)).await.unwrap();
     assert_eq!(storage.names("_homes").await.unwrap(), before);
-    records.update(&first.own, None, later).await.unwrap();
+    records.update(&first.view(later)).await.unwrap();
     assert!(storage.names("_homes").await.unwrap().iter().max() > before.iter().max());
 }
 
@@ -285,24 +340,174 @@ const FORMAT_1: &str = r#"{"format":1,"founder":"0000000000000001","createdAt":9
 "moved":{"holders":[{"cluster":"0000000000000001","uid":"0000000000000001-4"}],"state":{"moved":"next"}},
 "purged":{"holders":[{"cluster":"0000000000000001","uid":"0000000000000001-5"}],"state":"purged"}}}"#;
 
+const FORMAT_2: &str = r#"{"format":2,"founder":"0000000000000001","createdAt":900,"writtenAt":1000,"clusters":{
+"0000000000000001":{"name":"cp","namespace":"shop","object":"object-1","createsNames":true},
+"0000000000000005":{"name":"cp","namespace":"shop","object":"object-5","createsNames":false,
+"order":{"from":["0000000000000001"],"to":"0000000000000005","keyspaces":[],"force":false,"id":"1"},
+"spent":["0123456789abcdef"],"awaitsDefault":true,"standbyUntil":2000}},"tenants":{
+"forced":{"holders":[{"cluster":"0000000000000001","uid":"0000000000000001-2"}],"state":"importing","generation":1,
+"former":["0000000000000001"],"promotion":{"forced":{"to":"0000000000000005"}}},
+"ordered":{"holders":[{"cluster":"0000000000000001","uid":"0000000000000001-3"}],"state":"serving","generation":4,"served":3,
+"promotion":{"planned":{"to":"0000000000000005","phase":"ordered"}},"handedOverAt":7,"isConsented":true},
+"ready":{"holders":[{"cluster":"0000000000000001","uid":"0000000000000001-4"}],"state":"serving","generation":2,
+"promotion":{"planned":{"to":"0000000000000005","phase":{"ready":{"by":"0000000000000005"}}}}},
+"released":{"holders":[{"cluster":"0000000000000001","uid":"0000000000000001-5"}],"state":"serving","generation":2,
+"promotion":{"planned":{"to":"0000000000000005","phase":{"released":{"by":"0000000000000005","revision":9}}}}}},
+"namesPromotion":{"planned":{"to":"0000000000000005","phase":"ordered"}}}"#;
+
 #[tokio::test]
-async fn a_table_of_format_1_opens_and_one_that_cannot_be_read_frees_no_name() {
-    let (storage, old) = (in_memory(""), Cluster::declared(1, "cp", &[]));
+async fn each_format_opens_and_a_table_that_cannot_be_read_frees_no_name() {
+    let (storage, [old, new]) = (in_memory(""), [1, 5].map(|number| Cluster::declared(number, "cp", &[])));
     let write = async |version: u64, json: String| {
         let path = format!("_homes/{version:020}.json");
         storage.write(&path, json.into()).await.unwrap();
     };
     write(7, FORMAT_1.to_owned()).await;
     let mut records = HomeRecords::new(&storage);
-    records.update(&old.own, None, NOW).await.unwrap();
-    assert_eq!(
-        serde_json::to_string(records.table()).unwrap(),
-        FORMAT_1.replace('\n', "")
+    let table = records.read().await.unwrap();
+    assert!(
+        ["blue", "default"]
+            .iter()
+            .all(|name| table.has_lost(&id(1), name) && !table.has_lost(&id(5), name))
     );
-    assert_eq!(old.round(&storage).await.superseded_by, Some(id(5)));
-    for (version, json) in [(8, FORMAT_1.replace(":1,", ":2,")), (9, FORMAT_1[..99].to_owned())] {
+    let (old, new) = (old.round(&storage).await, new.round(&storage).await);
+    assert_eq!(
+        ["default", "new"].map(|name| old.standing(name)),
+        [Elsewhere(id(5)), Reserved]
+    );
+    let standings = ["blue", "default", "moved", "purged"].map(|name| new.standing(name));
+    assert_eq!(standings, [Due(None), Due(None), Due(None), Free]);
+    assert!(matches!(new.standing("deleted"), Unloadable(_)));
+
+    write(20, FORMAT_2.to_owned()).await;
+    let written = serde_json::to_string(records.read().await.unwrap()).unwrap();
+    assert_eq!(written, FORMAT_2.replace('\n', ""));
+    for (version, json) in [
+        (21, FORMAT_2.replacen(":2,", ":3,", 1)),
+        (22, FORMAT_2[..99].to_owned()),
+    ] {
         write(version, json).await;
-        let refusal = records.update(&old.own, None, NOW).await.unwrap_err().to_string();
+        let refusal = records.read().await.unwrap_err().to_string();
         assert!(refusal.contains(&format!("{version}.json")), "{refusal}");
     }
+}
+
+/// Cluster 1 has closed `blue` at revision 9 for cluster 5, which has loaded revision 8.
+async fn released() -> (Storage, Cluster, Cluster, TenantInfo) {
+    let (storage, mut home, (blue, _)) = first_day().await;
+    let mut standby = Cluster::declared(5, "cp", &[]).promoted(&[1]);
+    standby.own.order.as_mut().unwrap().force = false;
+    standby.follows("blue", 1, 8);
+    standby.round(&storage).await;
+    assert_eq!(home.duty(&storage, "blue").await, None, "it has not consented");
+    home.own.order = home.round(&storage).await.request;
+    assert_eq!(home.own.order, standby.own.order);
+    home.close(&storage, &blue, 9).await;
+    assert_eq!(home.round(&storage).await.standing("blue"), Leaving(id(5)));
+    assert_eq!(standby.round(&storage).await.standing("blue"), Elsewhere(id(1)));
+    (storage, home, standby, blue)
+}
+
+#[tokio::test]
+async fn a_planned_promotion_takes_a_tenant_only_with_its_last_revision_and_then_cannot_be_undone() {
+    let (storage, mut home, mut standby, _) = released().await;
+    assert!(home.round(&storage).await.creates_names);
+    standby.follows("blue", 1, 9);
+    let duty = standby.duty(&storage, "blue").await;
+    assert!(
+        matches!(
+            duty,
+            Some(HomeDuty::Open {
+                at_least: Revision(9),
+                ..
+            })
+        ),
+        "{duty:?}"
+    );
+    assert!(standby.round(&storage).await.creates_names);
+    home.own.order = None;
+    assert!(matches!(
+        home.duty(&storage, "blue").await,
+        Some(HomeDuty::Follow { .. })
+    ));
+    assert_eq!(
+        home.round(&storage).await.standing("default"),
+        Here,
+        "it had no standby"
+    );
+}
+
+#[tokio::test]
+async fn either_site_or_a_failing_standby_undoes_a_planned_promotion_before_it_is_taken() {
+    for undoer in ["home", "target", "failure"] {
+        let (storage, mut home, mut standby, _) = released().await;
+        match undoer {
+            "home" => home.own.order = None,
+            "target" => standby.own.order = None,
+            _ => drop(standby.standbys.insert("blue".to_owned(), StandbyState::Failed)),
+        }
+        standby.round(&storage).await;
+        assert_eq!(home.duty(&storage, "blue").await, Some(HomeDuty::Reopen), "{undoer}");
+        // Its closure is of an earlier generation, so it releases nothing.
+        standby.follows("blue", 1, 9);
+        for cluster in [&standby, &home, &standby] {
+            cluster.round(&storage).await;
+        }
+        assert_eq!(
+            standby.round(&storage).await.standing("blue"),
+            Elsewhere(id(1)),
+            "{undoer}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn an_order_of_one_tenant_leaves_the_others_and_the_names_and_acts_once() {
+    let (storage, mut first, blue) = first_day().await;
+    let only_blue = |mut cluster: Cluster| {
+        cluster.own.order.as_mut().unwrap().keyspaces.insert("blue".to_owned());
+        cluster
+    };
+    let mut second = only_blue(Cluster::declared(5, "cp", &[]).promoted(&[1]));
+    assert_eq!(second.take(&storage, "blue").await, Ok(id(1)));
+    let report = first.round(&storage).await;
+    assert_eq!(
+        ["blue", "default", "new"].map(|name| report.standing(name)),
+        [Leaving(id(5)), Here, Free]
+    );
+    second.has(&blue.0, TenantPhase::Live);
+    second.round(&storage).await;
+
+    // The first has served on, and lacks the second's writes.
+    first = only_blue(first.promoted(&[5]));
+    assert!(matches!(
+        first.duty(&storage, "blue").await,
+        Some(HomeDuty::HandOver { is_forced: true, .. })
+    ));
+    first.has(&blue.0, TenantPhase::Loading);
+    assert!(matches!(
+        first.duty(&storage, "blue").await,
+        Some(HomeDuty::Open { .. })
+    ));
+    assert_eq!(second.round(&storage).await.standing("blue"), Leaving(id(1)));
+}
+
+#[tokio::test]
+async fn a_keyspace_that_is_born_closed_never_begins_empty_after_a_loss_unless_it_is_an_unused_default() {
+    let (storage, mut first, _) = first_day().await;
+    first.has(&tenant("imported", 1, 7).0, TenantPhase::Loading);
+    assert_eq!(first.round(&storage).await.standing("imported"), Awaited);
+    let mut other = Cluster::declared(5, "other", &[]);
+    other.has(&tenant("default", 5, 1).0, TenantPhase::Loading);
+    assert_eq!(
+        other.duty(&storage, "default").await,
+        Some(HomeDuty::Found { is_due: false })
+    );
+    other = other.promoted(&[1]);
+    assert_eq!(
+        other.duty(&storage, "default").await,
+        Some(HomeDuty::Found { is_due: true })
+    );
+    let refusal = other.take(&storage, "imported").await.unwrap_err();
+    assert!(refusal.to_string().contains("no full backup"), "{refusal}");
 }

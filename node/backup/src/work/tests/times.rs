@@ -178,36 +178,79 @@ async fn an_idle_time_stays_restorable_although_the_watch_falls_behind_after_it(
     assert_eq!(at(&storage, 1_500).await, Ok(4));
 }
 
+/// Waits until so many watches are open, and each has had all changes.
+async fn until_watched(etcd: &Etcd, watches: usize) {
+    etcd.change(|history| history.idle_polls.fill(0));
+    while etcd.0.lock().idle_polls.iter().filter(|polls| **polls >= 2).count() < watches {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+}
+
 #[tokio::test]
-async fn changes_during_a_followers_full_backup_have_their_times() {
-    let (etcd, storage, time) = (Etcd::new(3), in_memory(""), AtomicU64::new(1_000));
-    let backups = Backups {
-        now: &|| time.load(Ordering::Relaxed),
-        ..backups(&etcd, &storage)
-    };
-    let rhythm = Rhythm {
-        segment: Duration::from_millis(1),
-        full_seconds: u64::MAX,
-    };
-    etcd.change(|history| history.is_stalled = true);
-    let steps = async {
-        for now in [1_004, 1_008, 1_012, 1_016] {
-            // More often than the full backup itself asks.
-            etcd.change(|history| history.stalled_heads = 0);
-            while etcd.0.lock().stalled_heads < 8 {
+async fn compactions_during_a_followers_first_or_later_full_backup_leave_no_gap() {
+    for is_first in [true, false] {
+        let (etcd, storage, time) = (Etcd::new(9), in_memory(""), AtomicU64::new(1_000));
+        let backups = Backups {
+            now: &|| time.load(Ordering::Relaxed),
+            ..backups(&etcd, &storage)
+        };
+        if !is_first {
+            save_all(&Backups {
+                now: &|| 900,
+                ..backups
+            })
+            .await
+            .unwrap();
+            etcd.change(|history| history.put("k08", 0));
+        }
+        let rhythm = Rhythm {
+            segment: Duration::from_millis(1),
+            full_seconds: 100,
+        };
+        etcd.change(|history| (history.pages_left, history.cancels_watches) = (Some(1), true));
+        let base = etcd.0.lock().head();
+        let steps = async {
+            // Keys that are read, keys that are not, and a new one.
+            for (now, put, deleted) in [
+                (1_004, "k00", "k07"),
+                (1_008, "k05", "k01"),
+                (1_012, "new", "k05"),
+                (1_016, "k07", "k08"),
+            ] {
+                until_watched(&etcd, 2).await;
+                etcd.change(|history| {
+                    history.compacted = history.head();
+                    history.put(put, 0);
+                    history.delete(deleted);
+                });
+                time.store(now, Ordering::Relaxed);
+            }
+            until_watched(&etcd, 2).await;
+            assert_eq!(
+                at(&storage, 1_005).await.is_ok(),
+                !is_first,
+                "a later one holds no change up"
+            );
+            etcd.change(|history| history.pages_left = None);
+            let is_done = |backup: &Manifest| backup.content == Content::Full { revision: base };
+            while !storage.manifests("orders").await.unwrap().iter().any(is_done) || at(&storage, 1_016).await.is_err()
+            {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
-            etcd.change(|history| history.put("busy", 0));
-            time.store(now, Ordering::Relaxed);
+        };
+        tokio::select! {
+            ended = follow(&backups, rhythm) => panic!("{ended:?}"),
+            done = tokio::time::timeout(Duration::from_secs(60), steps) => done.unwrap(),
         }
-        etcd.change(|history| history.is_stalled = false);
-        while at(&storage, 1_016).await != Ok(8) {
-            tokio::time::sleep(Duration::from_millis(1)).await;
+        for revision in base..=base + 8 {
+            let (point, target) = (Point::Revision(Revision(revision)), Loaded::default());
+            reader(&storage, "orders").plainly(point, None, &target).await.unwrap();
+            assert_eq!(target.rows(), etcd.at(Revision(revision)), "revision {revision}");
         }
-    };
-    tokio::select! {
-        ended = follow(&backups, rhythm) => panic!("{ended:?}"),
-        done = tokio::time::timeout(Duration::from_secs(60), steps) => done.unwrap(),
+        let (early, late) = (at(&storage, 1_005).await.unwrap(), at(&storage, 1_013).await.unwrap());
+        assert!(
+            (base + 1..=base + 2).contains(&early) && (base + 5..=base + 6).contains(&late),
+            "{early}, {late}"
+        );
     }
-    assert_eq!((at(&storage, 1_005).await, at(&storage, 1_009).await), (Ok(5), Ok(6)));
 }

@@ -7,6 +7,7 @@
 //! [`FREEZE_BIT`](althing_store::FREEZE_BIT) it stops writes, and without it closes them. The scheduler lifts all other seals.
 
 mod access;
+mod closure;
 mod deletion;
 mod departure;
 mod erasure;
@@ -19,6 +20,7 @@ mod staging;
 #[cfg(test)]
 mod tests;
 
+pub use closure::ClosureRecord;
 pub use departure::{DepartureRecord, DepartureState};
 pub use erasure::ErasureRecord;
 pub use host_names::UndeclaredHosts;
@@ -146,6 +148,7 @@ impl<'a> TenantMap<'a> {
             loaded_revision: 0,
             has_moved_in: false,
             earlier_move: None,
+            closure: None,
         })
     }
 

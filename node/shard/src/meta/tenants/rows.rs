@@ -1,9 +1,9 @@
 //! The rows of tenants and orders. Earlier releases pass over their keys.
 
-use super::TenantChange;
 use super::erasure::ErasureRows;
 use super::host_names::{HOST_NAMES, HostNamesRecord};
 use super::level::{LEVEL, LevelRecord};
+use super::{ClosureRecord, TenantChange};
 use crate::map::{FeatureLevel, KeyspaceId, KeyspaceRecord, KeyspaceState};
 use crate::meta::{MetaError, rows};
 use althing_raft::ids::MemberId;
@@ -42,6 +42,9 @@ pub struct TenantRecord {
     /// The revision of that move, if it was a load that this one has replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) earlier_move: Option<i64>,
+    /// Read it by [`TenantMap::closure`](super::TenantMap::closure).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) closure: Option<ClosureRecord>,
 }
 
 impl TenantRecord {
@@ -111,6 +114,9 @@ pub struct LoadRecord {
     /// Whether its keys needed a login at their source.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_login: bool,
+    /// The state id of the keyspace whose backups it follows. Such a load lasts without renewals, and gives way to any other.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby_of: Option<String>,
 }
 
 impl LoadRecord {

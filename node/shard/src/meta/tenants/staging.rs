@@ -11,7 +11,7 @@ use crate::scheduler::Observed;
 use althing_store::FREEZE_BIT;
 use althing_store::partition::RevisionSource;
 
-/// Most loads of a cluster at a time. They do not count towards [`KEYSPACES_MAX`](crate::meta::KEYSPACES_MAX) when they replace a keyspace.
+/// Most loads of a cluster at a time, without standbys. None counts towards [`KEYSPACES_MAX`](crate::meta::KEYSPACES_MAX).
 const LOADS_MAX: usize = 16;
 /// For how long the cause of a failure is kept.
 const FAILURE_SECONDS: u64 = 120;
@@ -47,6 +47,8 @@ pub struct LoadSpec {
     pub is_move: bool,
     /// Whether its keys needed a login at their source.
     pub needs_login: bool,
+    /// [`LoadRecord::standby_of`].
+    pub standby_of: Option<String>,
 }
 
 /// What has become of the shards that a load replaces.
@@ -157,18 +159,29 @@ impl<'a> TenantMap<'a> {
                 "members of an earlier release cannot replace keyspace {name:?}; finish the upgrade"
             )));
         }
+        if let Some(source) = &spec.standby_of {
+            check_text("standbyOf", source)?;
+            let is_closed = spec.replaces.is_some_and(|id| self.state.keyspaces[&id].loading);
+            if !is_closed || self.level() < FeatureLevel::CLOSED {
+                return Err(TenantError::Invalid(format!(
+                    "keyspace {name:?} is not closed, or members run an earlier release; it can be no standby"
+                )));
+            }
+        }
+        let brief = || self.loads().filter(|(_, load)| load.standby_of.is_none());
         let rivals: Vec<KeyspaceId> = match self.load_into(name) {
             Some((_, load)) if (&load.key, load.replaces, &load.order) == (&spec.key, spec.replaces, &order) => {
                 return Ok(change);
             }
             Some((id, _)) => vec![id],
-            None if self.loads().count() >= LOADS_MAX => self.loads().map(|(id, _)| id).collect(),
+            None if spec.standby_of.is_none() && brief().count() >= LOADS_MAX => brief().map(|(id, _)| id).collect(),
             None => Vec::new(),
         };
-        if let Some(idle) = rivals
-            .iter()
-            .find(|rival| is_idle(**rival) && !self.is_prepared(**rival))
-        {
+        let gives_way = |rival: &&KeyspaceId| {
+            let is_standby = self.load(**rival).is_ok_and(|load| load.standby_of.is_some());
+            (is_standby || is_idle(**rival)) && !self.is_prepared(**rival)
+        };
+        if let Some(idle) = rivals.iter().find(gives_way) {
             self.discard(*idle, TenantState::Discarded, &mut change);
         } else if !rivals.is_empty() {
             return Err(TenantError::NotNow(format!(
@@ -176,9 +189,10 @@ impl<'a> TenantMap<'a> {
             )));
         }
         let (id, mut tenant) = self.next_tenant(spec.replaces.is_some());
+        let is_arrival = spec.is_move || spec.standby_of.is_some() && !is_default;
         let wanted = if let Some(replaced) = spec.replaces {
             let before = self.tenant(replaced);
-            tenant.earlier_move = before.moved_in().filter(|_| !spec.is_move);
+            tenant.earlier_move = before.moved_in().filter(|_| !is_arrival);
             TenantRecord {
                 uid: tenant.uid,
                 first_uid: tenant.first_uid,
@@ -195,7 +209,7 @@ impl<'a> TenantMap<'a> {
         if let Some(uid) = &spec.uid {
             tenant.adopt(uid, spec.replaces.is_some());
         }
-        tenant.has_moved_in |= spec.is_move;
+        tenant.has_moved_in |= is_arrival;
         self.check_uid(&tenant.uid, spec.replaces)?;
         let hidden = KeyspaceRecord {
             name: load_name(id),
@@ -219,6 +233,7 @@ impl<'a> TenantMap<'a> {
             freeze: None,
             is_forced: false,
             needs_login: spec.needs_login,
+            standby_of: spec.standby_of.clone(),
         }));
         change.put_tenant(id, Some(&tenant));
         change.map.keyspaces.insert(id, Some(hidden));
@@ -351,10 +366,7 @@ impl<'a> TenantMap<'a> {
                 let why = format!("keyspace {:?} is not closed; freeze it again", settings.name);
                 return Err(TenantError::NotNow(why));
             }
-            let record = change.keyspace(self.state, replaced);
-            (record.name, record.port) = (format!("_replaced-{replaced}"), None);
-            record.state = KeyspaceState::Dropping;
-            self.set_state(replaced, TenantState::Discarded, &mut change);
+            self.drop_replaced(replaced, &mut change);
         }
         if let Some(order) = &load.order {
             change.put_order(&OrderRecord {
@@ -371,6 +383,14 @@ impl<'a> TenantMap<'a> {
             self.close_hosts_for(&self.tenant(id), &mut change);
         }
         Ok(change)
+    }
+
+    /// Frees the name and the port at once.
+    pub(super) fn drop_replaced(self, id: KeyspaceId, change: &mut TenantChange) {
+        let record = change.keyspace(self.state, id);
+        (record.name, record.port) = (format!("_replaced-{id}"), None);
+        record.state = KeyspaceState::Dropping;
+        self.set_state(id, TenantState::Discarded, change);
     }
 
     pub(super) fn discard(self, id: KeyspaceId, state: TenantState, change: &mut TenantChange) {

@@ -729,3 +729,88 @@ fn the_history_policies_of_a_keyspace_keep_their_stored_form() {
         assert_eq!(serde_json::to_string(&read).unwrap(), stored);
     }
 }
+
+fn frozen_for_closure() -> (Meta, u64) {
+    let mut meta = Meta::new();
+    meta.run(|map| Ok(map.raise_level()));
+    meta.run(|map| map.begin_closure(BLUE, 4));
+    let operation = meta.map().closure(BLUE).unwrap().operation;
+    (meta, operation)
+}
+
+#[test]
+fn a_closure_ends_only_within_its_freeze_and_yields_only_to_its_generation() {
+    let (mut late, operation) = frozen_for_closure();
+    late.run(|map| Ok(map.seal_closure(BLUE, operation)));
+    late.run(|map| Ok(map.thaw_closure(BLUE, operation)));
+    late.run(|map| map.end_closure(BLUE, operation, 9, 100));
+    assert!(!late.0.keyspaces[&BLUE].loading && late.map().closure(BLUE).is_none());
+
+    let (mut meta, operation) = frozen_for_closure();
+    meta.run(|map| map.end_closure(BLUE, operation, 9, 100));
+    assert!(!meta.0.keyspaces[&BLUE].loading, "its shards still answer reads");
+    meta.run(|map| Ok(map.seal_closure(BLUE, operation)));
+    meta.run(|map| map.end_closure(BLUE, operation, 9, 100));
+    meta.run(|map| Ok(map.thaw_closure(BLUE, operation)));
+    meta.run(|map| map.reopen(BLUE, 3));
+    meta.run(|map| map.discard_closed(BLUE, 3));
+    assert_eq!(
+        serde_json::to_string(&meta.map().tenant(BLUE).closure).unwrap(),
+        format!(r#"{{"generation":4,"operation":{operation},"closedAt":100,"savedRevision":9}}"#)
+    );
+    let mut reopened = meta.clone();
+    reopened.run(|map| map.reopen(BLUE, 4));
+    let record = &reopened.0.keyspaces[&BLUE];
+    assert_eq!((record.loading, record.frozen), (false, None));
+
+    meta.run(|map| map.discard_closed(BLUE, 4));
+    let (id, record) = meta.0.keyspace("blue").unwrap();
+    assert_eq!((id, record.loading, record.port), (LOAD, true, Some(2479)));
+    assert_eq!(
+        (meta.map().tenant(id).uid.as_str(), meta.map().closure(id)),
+        (UID, None)
+    );
+}
+
+#[test]
+fn a_forced_closure_ends_the_rollback_that_would_open_the_keyspace() {
+    let (mut meta, closed) = Meta::closed();
+    meta.run(|map| map.force_closure(BLUE, 4, 100));
+    assert!(meta.map().swap(LOAD, closed).is_err());
+    assert!(meta.0.keyspaces[&BLUE].loading && meta.0.keyspaces[&BLUE].frozen.is_some());
+}
+
+#[test]
+fn each_of_the_most_tenants_can_have_a_standby_which_gives_way_to_any_load() {
+    let mut meta = Meta::new();
+    meta.run(|map| Ok(map.raise_level()));
+    let standby = |name: &str, replaces| LoadSpec {
+        keyspace: name.to_owned(),
+        replaces,
+        key: "key".to_owned(),
+        standby_of: Some("00000000000000a1-2".to_owned()),
+        ..LoadSpec::default()
+    };
+    assert!(meta.map().stage(&standby("blue", Some(BLUE)), |_| false).is_err());
+    let closed = KeyspaceSpec {
+        loading: true,
+        port: None,
+        ..layout()
+    };
+    for name in (2..crate::meta::KEYSPACES_MAX).map(|number| format!("t{number}")) {
+        meta.run(|map| map.put_keyspace(&name, &closed, false, None));
+        meta.run(|map| map.stage(&standby(&name, Some(map.state.keyspace(&name).unwrap().0)), |_| false));
+    }
+    assert!(meta.map().put_keyspace("more", &closed, false, None).is_err());
+    let follows = standby("t2", Some(meta.0.keyspace("t2").unwrap().0));
+    let restore = LoadSpec {
+        key: "other".to_owned(),
+        standby_of: None,
+        ..follows.clone()
+    };
+    meta.run(|map| map.stage(&restore, |_| false));
+    assert!(matches!(
+        meta.map().stage(&follows, |_| false),
+        Err(TenantError::NotNow(_))
+    ));
+}

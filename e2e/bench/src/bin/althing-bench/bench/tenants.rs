@@ -25,7 +25,7 @@ pub(crate) struct Args {
     /// Path of a built althing-bench for the load, instead of building one.
     #[arg(long)]
     generator: Option<PathBuf>,
-    /// Path of a built althing for the soak, instead of building one.
+    /// Path of a built althing for the soak and the standby, instead of building one.
     #[arg(long)]
     cli: Option<PathBuf>,
     #[command(flatten)]

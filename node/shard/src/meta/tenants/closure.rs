@@ -1,0 +1,238 @@
+//! A tenant whose home passes to another site: `althing_admin::closure` has the protocol.
+
+use super::{TenantChange, TenantError, TenantMap, TenantRecord, TenantState};
+use crate::map::{FeatureLevel, KeyspaceId, KeyspaceRecord, KeyspaceState, RetainedHistory};
+use crate::meta::Counters;
+use althing_store::FREEZE_BIT;
+use althing_store::partition::RevisionSource;
+use serde::{Deserialize, Serialize};
+
+/// Why a keyspace is frozen, or closed with its keys.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ClosureRecord {
+    /// Of the tenant's record in the backup location.
+    pub generation: u64,
+    /// That of its seal, without [`FREEZE_BIT`].
+    pub operation: u64,
+    /// In seconds since 1970; `None` while it is only frozen.
+    pub closed_at: Option<u64>,
+    /// Its last revision, if that is saved.
+    pub saved_revision: Option<i64>,
+}
+
+impl TenantMap<'_> {
+    /// That of a keyspace, unless its freeze has been ended by other means.
+    #[must_use]
+    pub fn closure(self, id: KeyspaceId) -> Option<ClosureRecord> {
+        let (tenant, record) = (self.rows.get(id)?, self.record(id)?);
+        let is_frozen = |closure: &ClosureRecord| {
+            tenant.state == TenantState::Live && record.frozen.map(|seal| seal & !FREEZE_BIT) == Some(closure.operation)
+        };
+        tenant
+            .closure
+            .filter(|closure| closure.closed_at.is_some() || is_frozen(closure))
+    }
+
+    fn frozen_closure(self, id: KeyspaceId, operation: u64) -> Option<ClosureRecord> {
+        self.closure(id)
+            .filter(|closure| closure.closed_at.is_none() && closure.operation == operation)
+    }
+
+    fn kept_closure(self, id: KeyspaceId, generation: u64) -> Option<ClosureRecord> {
+        let closure = self.closure(id).filter(|_| self.tenant(id).state == TenantState::Live);
+        closure.filter(|closure| closure.closed_at.is_some() && closure.generation == generation)
+    }
+
+    fn put_closure(self, id: KeyspaceId, closure: Option<ClosureRecord>, change: &mut TenantChange) {
+        let tenant = self.tenant(id);
+        change.put_tenant(id, Some(&TenantRecord { closure, ..tenant }));
+    }
+
+    /// Refuses a step for another keyspace than that of the name.
+    ///
+    /// # Errors
+    /// Also if the tenant is deleted or moves, or members of an earlier release would not keep it closed.
+    pub fn check_closable(self, name: &str, id: KeyspaceId) -> Result<(), TenantError> {
+        self.check_visible(name)?;
+        if self.level() < FeatureLevel::CLOSED {
+            let why = format!("members of an earlier release cannot close keyspace {name:?}; finish the upgrade");
+            return Err(TenantError::Invalid(why));
+        }
+        if self.record(id).is_none_or(|record| record.name != name) {
+            return Err(TenantError::Invalid(format!(
+                "keyspace {name:?} was dropped or replaced"
+            )));
+        }
+        Ok(())
+    }
+
+    /// A load would open the keyspace again.
+    fn discard_load_into(self, id: KeyspaceId, change: &mut TenantChange) -> Result<(), TenantError> {
+        let name = &self.state.keyspaces[&id].name;
+        self.check_unprepared(name)?;
+        if let Some((load, _)) = self.load_into(name) {
+            self.discard(load, TenantState::Discarded, change);
+        }
+        Ok(())
+    }
+
+    /// Records that a keyspace is to refuse all changes.
+    ///
+    /// # Errors
+    /// If it does not serve, or something else is being done to it.
+    pub fn begin_closure(self, id: KeyspaceId, generation: u64) -> Result<TenantChange, TenantError> {
+        let record = &self.state.keyspaces[&id];
+        if self.closure(id).is_some_and(|closure| closure.generation == generation) {
+            return Ok(TenantChange::default());
+        }
+        if record.frozen.is_some() || self.load_into(&record.name).is_some() {
+            let why = format!("keyspace {:?} is frozen, or being rolled back", record.name);
+            return Err(TenantError::NotNow(why));
+        }
+        let mut change = TenantChange::from(self.state.freeze_keyspace(&record.name)?);
+        let closure = ClosureRecord {
+            generation,
+            operation: change.keyspace(self.state, id).frozen.unwrap_or_default() & !FREEZE_BIT,
+            closed_at: None,
+            saved_revision: None,
+        };
+        self.put_closure(id, Some(closure), &mut change);
+        Ok(change)
+    }
+
+    /// Records that the shards which this operation has frozen are to close.
+    #[must_use]
+    pub fn seal_closure(self, id: KeyspaceId, operation: u64) -> TenantChange {
+        let mut change = TenantChange::default();
+        if self.frozen_closure(id, operation).is_some() {
+            change.keyspace(self.state, id).frozen = Some(operation);
+        }
+        change
+    }
+
+    /// Ends the freeze of this operation, and so excludes its end as a closure.
+    #[must_use]
+    pub fn thaw_closure(self, id: KeyspaceId, operation: u64) -> TenantChange {
+        let mut change = TenantChange::default();
+        if self.frozen_closure(id, operation).is_some() {
+            change.keyspace(self.state, id).frozen = None;
+            self.put_closure(id, None, &mut change);
+        }
+        change
+    }
+
+    fn keep_closed(
+        self,
+        id: KeyspaceId,
+        closure: ClosureRecord,
+        mut change: TenantChange,
+    ) -> Result<TenantChange, TenantError> {
+        self.discard_load_into(id, &mut change)?;
+        let record = change.keyspace(self.state, id);
+        (record.loading, record.frozen) = (true, Some(closure.operation));
+        self.put_closure(id, Some(closure), &mut change);
+        Ok(change)
+    }
+
+    /// Closes a keyspace all of whose shards have closed with this operation, and have no later write than `saved_revision`.
+    ///
+    /// # Errors
+    /// If a migration into it is switching.
+    pub fn end_closure(
+        self,
+        id: KeyspaceId,
+        operation: u64,
+        saved_revision: i64,
+        wall_seconds: u64,
+    ) -> Result<TenantChange, TenantError> {
+        let is_sealed = self.record(id).is_some_and(|record| record.frozen == Some(operation));
+        let Some(frozen) = self.frozen_closure(id, operation).filter(|_| is_sealed) else {
+            return Ok(TenantChange::default());
+        };
+        let closed = ClosureRecord {
+            closed_at: Some(wall_seconds),
+            saved_revision: Some(saved_revision),
+            ..frozen
+        };
+        self.keep_closed(id, closed, TenantChange::default())
+    }
+
+    /// Closes a keyspace that serves, whatever its shards do. The caller then seals them.
+    ///
+    /// # Errors
+    /// As [`Self::end_closure`].
+    pub fn force_closure(
+        self,
+        id: KeyspaceId,
+        generation: u64,
+        wall_seconds: u64,
+    ) -> Result<TenantChange, TenantError> {
+        let (record, mut change) = (&self.state.keyspaces[&id], TenantChange::default());
+        if record.loading {
+            return Ok(change);
+        }
+        let seal = record.frozen.unwrap_or_else(|| change.new_operation(self.state));
+        let closed = ClosureRecord {
+            generation,
+            operation: seal & !FREEZE_BIT,
+            closed_at: Some(wall_seconds),
+            saved_revision: None,
+        };
+        self.keep_closed(id, closed, change)
+    }
+
+    /// Has a keyspace serve again that was closed for this generation.
+    ///
+    /// # Errors
+    /// As [`Self::end_closure`].
+    pub fn reopen(self, id: KeyspaceId, generation: u64) -> Result<TenantChange, TenantError> {
+        let mut change = TenantChange::default();
+        if self.kept_closure(id, generation).is_some() {
+            self.discard_load_into(id, &mut change)?;
+            let record = change.keyspace(self.state, id);
+            (record.loading, record.frozen) = (false, None);
+            self.put_closure(id, None, &mut change);
+        }
+        Ok(change)
+    }
+
+    /// Puts a closed keyspace without keys in the place of one that was closed for this generation.
+    ///
+    /// # Errors
+    /// As [`Self::end_closure`].
+    pub fn discard_closed(self, id: KeyspaceId, generation: u64) -> Result<TenantChange, TenantError> {
+        let mut change = TenantChange::default();
+        if self.kept_closure(id, generation).is_none() {
+            return Ok(change);
+        }
+        self.discard_load_into(id, &mut change)?;
+        let (kept, before, (next, born)) = (&self.state.keyspaces[&id], self.tenant(id), self.next_tenant(true));
+        let empty = KeyspaceRecord {
+            source: RevisionSource::Dense,
+            sequencer: None,
+            state: KeyspaceState::Creating,
+            full: false,
+            frozen: None,
+            retained: kept.retained.as_ref().map(|past| RetainedHistory {
+                seconds: past.seconds,
+                ..RetainedHistory::default()
+            }),
+            ..kept.clone()
+        };
+        let tenant = TenantRecord {
+            uid: before.uid,
+            first_uid: before.first_uid,
+            ..born
+        };
+        self.drop_replaced(id, &mut change);
+        change.put_tenant(next, Some(&tenant));
+        change.map.keyspaces.insert(next, Some(empty));
+        change.map.counters = Some(Counters {
+            next_keyspace: next.0 + 1,
+            default_loads: self.state.counters.default_loads + u32::from(kept.is_default()),
+            ..self.state.counters
+        });
+        Ok(change)
+    }
+}

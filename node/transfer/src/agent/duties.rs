@@ -1,0 +1,175 @@
+//! Carries out the duty of one keyspace.
+
+use std::time::Duration;
+
+use althing_admin::DEFAULT_KEYSPACE;
+use althing_admin::closure::{Closure, ClosureRequest, ClosureStep};
+use althing_admin::staging::FreezeRequest;
+use althing_admin::tenants::state_id;
+use althing_backup::homes::{self, HomeDuty, NewestBackups};
+use althing_backup::target::admin::AdminTarget;
+use althing_backup::{Revision, Target};
+use tokio::time::timeout;
+use tracing::{info, warn};
+
+use super::state::{Assignment, DutyOutcome};
+use super::{Agent, LIST_TIMEOUT};
+use crate::backup::{now, save_and_close};
+use crate::error::{FailureKind, TransferError};
+use crate::stages::swap_unsaved;
+
+/// For how long a tenant that was promoted by force serves on while its last changes are saved.
+const FORCED_SAVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// For how long keys with unsaved writes are kept: the default grace period of a deletion.
+const UNSAVED_KEPT_SECONDS: u64 = 7 * 86_400;
+/// That of a keyspace that never had a key.
+const UNUSED_REVISION: Revision = Revision(1);
+
+impl Agent<'_> {
+    pub(super) fn target(&self, assignment: &Assignment) -> Result<AdminTarget, TransferError> {
+        self.endpoints.of_keyspace(&assignment.tenant.name).target()
+    }
+
+    pub(super) async fn newest_backups(&self, assignment: &Assignment) -> Result<NewestBackups, TransferError> {
+        let (own, name) = (&self.request.cluster, &assignment.tenant.name);
+        Ok(homes::newest_backups(self.storage, &assignment.table, own, name).await?)
+    }
+
+    pub(super) async fn fulfil(&self, assignment: &Assignment) -> Result<DutyOutcome, TransferError> {
+        match &assignment.duty {
+            HomeDuty::Follow { order, released, .. } => {
+                if let Some(closure) = assignment.tenant.closure
+                    && let Some(outcome) = self.release_kept(assignment, closure).await?
+                {
+                    return Ok(outcome);
+                }
+                if assignment.tenant.name == DEFAULT_KEYSPACE && assignment.load.is_none() {
+                    return self.found(assignment, false).await;
+                }
+                self.follow(assignment, order.as_ref(), *released).await
+            }
+            HomeDuty::Open {
+                uid,
+                at_least,
+                is_planned,
+                has_newest_keys,
+            } => {
+                let Err(error) = self.open(assignment, *at_least, *is_planned).await else {
+                    return Ok(DutyOutcome::Changed);
+                };
+                if *has_newest_keys && matches!(error.kind, FailureKind::Damage | FailureKind::Refusal) {
+                    warn!("{} serves the keys that it has kept: {error}", assignment.tenant.name);
+                    return self.end_closure(assignment, ClosureStep::Reopen).await;
+                }
+                drop(timeout(LIST_TIMEOUT, self.adopt(assignment, uid)).await);
+                Err(error)
+            }
+            HomeDuty::Adopt(uid) => self.adopt(assignment, uid).await,
+            HomeDuty::Found { is_due } => self.found(assignment, *is_due).await,
+            HomeDuty::HandOver { generation, is_forced } => self.hand_over(assignment, *generation, *is_forced).await,
+            HomeDuty::Reopen => self.end_closure(assignment, ClosureStep::Reopen).await,
+            HomeDuty::Forget => {
+                self.standbys.borrow_mut().remove(&assignment.tenant.name);
+                let Some(load) = &assignment.load else {
+                    return self.end_closure(assignment, ClosureStep::Discard).await;
+                };
+                self.target(assignment)?.cancel_load(load.id).await?;
+                Ok(DutyOutcome::Changed)
+            }
+        }
+    }
+
+    async fn end_closure(&self, assignment: &Assignment, step: ClosureStep) -> Result<DutyOutcome, TransferError> {
+        let Some(Closure { generation, .. }) = assignment.tenant.closure else {
+            return Ok(DutyOutcome::Nothing);
+        };
+        self.closure(assignment, generation, step).await
+    }
+
+    async fn closure(
+        &self,
+        assignment: &Assignment,
+        generation: u64,
+        step: ClosureStep,
+    ) -> Result<DutyOutcome, TransferError> {
+        let request = ClosureRequest {
+            keyspace_id: assignment.tenant.keyspace_id,
+            generation,
+            step,
+        };
+        let _turn = self.switches.acquire().await;
+        self.target(assignment)?.closure(request).await?;
+        info!("{}: {step:?}", assignment.tenant.name);
+        Ok(DutyOutcome::Changed)
+    }
+
+    /// A former home keeps its keys until the next one has saved its own. `None`: it keeps them beside its standby.
+    async fn release_kept(
+        &self,
+        assignment: &Assignment,
+        closure: Closure,
+    ) -> Result<Option<DutyOutcome>, TransferError> {
+        if assignment.news.is_none() {
+            return Ok(Some(DutyOutcome::Nothing));
+        }
+        let is_old = closure.closed_at.is_some_and(|at| at + UNSAVED_KEPT_SECONDS <= now());
+        if closure.saved_revision.is_none() && !is_old {
+            return Ok(None);
+        }
+        // A heartbeat may be from an earlier time as its home.
+        let turn = self.readers.acquire().await;
+        if self.newest_backups(assignment).await?.cluster == self.request.cluster.id {
+            return Ok(Some(DutyOutcome::Nothing));
+        }
+        drop(turn);
+        self.end_closure(assignment, ClosureStep::Discard).await.map(Some)
+    }
+
+    async fn adopt(&self, assignment: &Assignment, uid: &str) -> Result<DutyOutcome, TransferError> {
+        let (tenant, target) = (&assignment.tenant, self.target(assignment)?);
+        if tenant.uid == uid || !self.request.cluster.has_created_closed(tenant) || tenant.name == DEFAULT_KEYSPACE {
+            return Ok(DutyOutcome::Nothing);
+        }
+        let _turn = self.switches.acquire().await;
+        if let Some(status) = target.status().await?.filter(|status| status.loading) {
+            target.close(status.settings(), Some(uid.to_owned())).await?;
+        }
+        Ok(DutyOutcome::Changed)
+    }
+
+    /// Gives `default` an empty standby, by which backups tell its cluster from one that is being restored. It serves if it `is_due`.
+    async fn found(&self, assignment: &Assignment, is_due: bool) -> Result<DutyOutcome, TransferError> {
+        if assignment.load.is_some() && !is_due {
+            return Ok(DutyOutcome::Nothing);
+        }
+        let itself = state_id(&self.request.cluster.id, assignment.tenant.keyspace_id);
+        let stage = self.open_stage(assignment, itself, None).await?;
+        if is_due {
+            stage.finish(UNUSED_REVISION, Revision(0), &[]).await?;
+            swap_unsaved(&stage, FreezeRequest::default(), DEFAULT_KEYSPACE).await?;
+        }
+        Ok(DutyOutcome::Changed)
+    }
+
+    async fn hand_over(
+        &self,
+        assignment: &Assignment,
+        generation: u64,
+        is_forced: bool,
+    ) -> Result<DutyOutcome, TransferError> {
+        let (tenant, place) = (&assignment.tenant, (&self.request.location, self.storage));
+        let endpoints = self.endpoints.of_keyspace(&tenant.name);
+        let saved = Box::pin(async {
+            let _turn = self.readers.acquire().await;
+            save_and_close(place, &endpoints, self.frontend, tenant, generation).await
+        });
+        if !is_forced {
+            saved.await?;
+        } else if !matches!(timeout(FORCED_SAVE_TIMEOUT, saved).await, Ok(Ok(()))) {
+            warn!("{} has another home, and its last changes are not saved", tenant.name);
+            return self.closure(assignment, generation, ClosureStep::Force).await;
+        }
+        info!("{} is saved up to its last write, and closed", tenant.name);
+        Ok(DutyOutcome::Changed)
+    }
+}
