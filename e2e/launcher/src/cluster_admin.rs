@@ -100,9 +100,7 @@ impl ClusterAdmin {
     /// The same, with another path for the bootstrap.
     pub fn form_by(&self, path: &str, id: &str) -> Result<(), String> {
         let request = json!({"clusterId": id});
-        wait("the bootstrap", LIMIT, || {
-            self.call_json(0, "POST", path, &request)
-        })?;
+        wait("the bootstrap", LIMIT, || self.call_json(0, "POST", path, &request))?;
         self.wait_until_ready(0)?;
         (1..self.ports.len()).try_for_each(|member| self.join(member))
     }

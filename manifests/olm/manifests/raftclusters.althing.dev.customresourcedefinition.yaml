@@ -434,15 +434,20 @@ spec:
                     type: object
                   promotion:
                     description: >-
-                      Makes this namespace the home of other clusters' tenants. `kubectl althing
-                      promote` writes it. It acts once, so it can stay.
+                      Passes tenants from one namespace to another. `kubectl althing promote` writes
+                      it. It acts once, so it can stay.
                     nullable: true
                     properties:
                       force:
-                        description: Consents to the loss of all writes that they have not saved.
+                        default: false
+                        description: >-
+                          Takes them without their homes, and consents to the loss of all writes that
+                          those have not saved.
                         type: boolean
                       from:
-                        description: The ids of the clusters to replace, from status.location.otherHomes.
+                        description: >-
+                          The ids of the clusters that lose their tenants, from
+                          status.location.otherHomes.
                         items:
                           maxLength: 16
                           pattern: ^[0-9a-f]{16}$
@@ -450,19 +455,35 @@ spec:
                         maxItems: 256
                         minItems: 1
                         type: array
+                      id:
+                        description: Any text. An order that is repeated needs another one.
+                        maxLength: 64
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      keyspaces:
+                        description: >-
+                          The names of their keyspaces; if not given, all of them, and the right to
+                          create tenants.
+                        items:
+                          maxLength: 63
+                          minLength: 1
+                          type: string
+                        maxItems: 1000
+                        minItems: 1
+                        nullable: true
+                        type: array
                       to:
-                        description: The status.clusterId of this cluster. Any other cluster ignores the order.
+                        description: >-
+                          The status.clusterId of the cluster that has this order in the namespace that
+                          gets them.
                         maxLength: 16
                         pattern: ^[0-9a-f]{16}$
                         type: string
                     required:
-                    - force
                     - from
                     - to
                     type: object
-                    x-kubernetes-validations:
-                    - message: "spec.backup.promotion gives up all writes that its sources have not saved, and stops these clusters; consent with force: true"
-                      rule: self.force
                   storage:
                     description: Where backups are stored. Its folder is required.
                     properties:
@@ -2439,7 +2460,7 @@ spec:
           status:
             description: |-
               Status of a `RaftCluster`. Written by the operator only. Its memory is `clusterId`, `bootstrapped`, `image`, `served`,
-              `trial`, `lastValidSpec`, `rejectedImage`, `tenants` and `location.supersededBy`; the rest can be observed again.
+              `trial`, `lastValidSpec`, `rejectedImage` and `tenants`; the rest can be observed again.
             nullable: true
             properties:
               activity:
@@ -2545,12 +2566,15 @@ spec:
                     format: date-time
                     nullable: true
                     type: string
+                  isPromoting:
+                    description: Whether this cluster's planned promotion still has tenants to get.
+                    type: boolean
                   otherHomes:
                     description: >-
                       The clusters outside of this namespace that have tenants there, or may create
                       them.
                     items:
-                      description: A cluster that a promotion can replace.
+                      description: A cluster whose tenants a promotion can take.
                       properties:
                         clusterId:
                           description: Its id.
@@ -2576,10 +2600,58 @@ spec:
                       type: object
                     type: array
                     x-kubernetes-list-type: atomic
-                  supersededBy:
-                    description: The id of the cluster that was promoted in place of this one.
+                  request:
+                    description: >-
+                      Another namespace's planned promotion of this one's tenants. Copy it to
+                      spec.backup.promotion to consent.
                     nullable: true
-                    type: string
+                    properties:
+                      force:
+                        default: false
+                        description: >-
+                          Takes them without their homes, and consents to the loss of all writes that
+                          those have not saved.
+                        type: boolean
+                      from:
+                        description: >-
+                          The ids of the clusters that lose their tenants, from
+                          status.location.otherHomes.
+                        items:
+                          maxLength: 16
+                          pattern: ^[0-9a-f]{16}$
+                          type: string
+                        maxItems: 256
+                        minItems: 1
+                        type: array
+                      id:
+                        description: Any text. An order that is repeated needs another one.
+                        maxLength: 64
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      keyspaces:
+                        description: >-
+                          The names of their keyspaces; if not given, all of them, and the right to
+                          create tenants.
+                        items:
+                          maxLength: 63
+                          minLength: 1
+                          type: string
+                        maxItems: 1000
+                        minItems: 1
+                        nullable: true
+                        type: array
+                      to:
+                        description: >-
+                          The status.clusterId of the cluster that has this order in the namespace that
+                          gets them.
+                        maxLength: 16
+                        pattern: ^[0-9a-f]{16}$
+                        type: string
+                    required:
+                    - from
+                    - to
+                    type: object
                 type: object
               members:
                 default: []

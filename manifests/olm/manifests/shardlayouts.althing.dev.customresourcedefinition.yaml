@@ -44,6 +44,11 @@ spec:
       jsonPath: .status.backup.restorable.until
       name: Backup
       type: date
+    - description: seconds that a standby is behind at most
+      jsonPath: .status.standbyLagSeconds
+      name: Lag
+      priority: 1
+      type: integer
     - jsonPath: .spec.minShards
       name: Min
       priority: 1
@@ -1402,6 +1407,11 @@ spec:
                 description: The same for people, such as 1.5G, in powers of 1024.
                 nullable: true
                 type: string
+              standbyLagSeconds:
+                description: "Of a standby that is loaded: by how many seconds it is behind its tenant's home at most, in steps that double from 30."
+                format: int64
+                nullable: true
+                type: integer
               state:
                 description: >-
                   Changes with each rollback and restore. A RaftRestore names it in

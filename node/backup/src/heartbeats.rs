@@ -229,8 +229,9 @@ impl<'a> HeartbeatWriter<'a> {
         // One cluster after the other has saved a tenant that has moved.
         let overlaps = |other: &Heartbeat, homes: &HomeTable| {
             other.keyspaces.iter().any(|(id, keyspace)| {
+                let has_lost = |cluster: &str| homes.has_lost(cluster, name_of(&keyspace.name));
                 let period = periods.get(&keyspace.name);
-                let period = period.filter(|_| !homes.has_lost(&other.cluster, name_of(&keyspace.name)));
+                let period = period.filter(|_| !has_lost(&other.cluster) && !has_lost(&own.cluster));
                 period.is_some_and(|(since, until)| keyspace.saved.time > *since && *until > other.since(*id))
             })
         };

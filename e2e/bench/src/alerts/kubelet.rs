@@ -326,7 +326,9 @@ impl<'a> Kubelet<'a> {
 
     fn secret_entry(&self, pod: &Value, entry: &Value) -> Result<Option<String>> {
         let (namespace, name) = (name_of(pod).0, text(&entry["name"]));
-        let secret = self.api.get(&format!("/api/v1/namespaces/{namespace}/secrets/{name}"))?;
+        let secret = self
+            .api
+            .get(&format!("/api/v1/namespaces/{namespace}/secrets/{name}"))?;
         let encoded = secret["data"][text(&entry["key"])].as_str();
         Ok(encoded.and_then(|encoded| String::from_utf8(BASE64.decode(encoded.as_bytes()).ok()?).ok()))
     }

@@ -230,7 +230,9 @@ impl Round<'_> {
         let (site, lags) = StandbySite::follow(&location, self.options.tenants, programs, folder, self.phase_length())?;
         self.record("standby", lags);
         drop(saving);
-        let times = self.stores.while_killed(programs, || site.promote(id, programs, folder))?;
+        let times = self
+            .stores
+            .while_killed(programs, || site.promote(id, programs, folder))?;
         self.record("promotion", times);
         Ok(())
     }

@@ -418,7 +418,7 @@ impl HomeTable {
         {
             self.take_over(own, &mut home, tenant);
         }
-        let is_here = self.is_own(own, home.heir());
+        let is_here = self.is_own(own, home.heir()) && !self.is_due(own, &home);
         let has_arrived = is_same && matches!(home.state, HomeState::Moved(_)) && may_serve;
         let is_gone = if is_same {
             tenant.phase == TenantPhase::Deleted

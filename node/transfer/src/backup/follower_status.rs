@@ -104,6 +104,8 @@ impl FollowerState {
     pub(super) fn confirm(&mut self, mut times: SavedTimes, is_lost: impl Fn(&str) -> bool) {
         let before = self.confirmed.take().unwrap_or_default();
         self.lost.clear();
+        // One that has closed meanwhile may be lost too.
+        times.each.retain(|id, _| self.names.contains_key(id));
         for (id, name) in self.names.iter().filter(|(_, name)| is_lost(name)) {
             self.lost.insert(*id, name.clone());
             times.each.remove(id);
@@ -243,6 +245,11 @@ mod tests {
             status.state().confirm(times, |name| name == lost);
             assert_eq!((told(), status.report(true).until), (after.map(Some), Some(100)));
         }
+        status.state().retain(|id| id != 1);
+        status.state().extend(1, 120);
+        let times = status.state().saved_times();
+        status.state().confirm(times, |name| name == "blue");
+        assert_eq!(told(), [None, Some(110)], "after a heartbeat that was under way");
     }
 
     #[test]

@@ -194,7 +194,10 @@ impl Gateway {
         request.headers.remove(HOST);
         let url = format!("http://{}{}", self.server, request.uri);
         let forwarded = self.http.request(request.method, url).headers(request.headers);
-        let response = forwarded.body(body).send().await.unwrap();
+        // The server closes a connection after it has refused a conditional write.
+        let Ok(response) = forwarded.body(body).send().await else {
+            return StatusCode::SERVICE_UNAVAILABLE.into_response();
+        };
         let (status, mut headers) = (response.status(), response.headers().clone());
         let mut body = response.bytes().await.unwrap();
         if request.uri.query().is_some_and(|query| query.contains("list-type")) {
