@@ -14,7 +14,7 @@ use super::sequence::SiteSequence;
 use super::site::SiteCluster;
 use crate::clock;
 
-const PAUSE: Duration = Duration::from_millis(60);
+const PAUSE: Duration = Duration::from_millis(150);
 /// A frozen keyspace keeps a write waiting.
 const CALL_LIMIT: Duration = Duration::from_secs(2);
 

@@ -462,7 +462,7 @@ impl SiteSequence {
 
     /// Why a tenant has not come to rest. Its standby must have what was written until `since`.
     async fn unrest(&self, name: &'static str, since: u64) -> Result<(), String> {
-        let mut homes = Vec::new();
+        let (mut homes, mut unrest) = (Vec::new(), Ok(()));
         for cluster in self.clusters_with(name) {
             let report = cluster.report().await.ok_or("no report")?;
             let (standing, standby) = (report.standing(name), report.standbys.get(name));
@@ -486,9 +486,10 @@ impl SiteSequence {
                 None if standby
                     .is_some_and(|standby| standby.current_at > Some(since) && standby.failure.is_none()) => {}
                 None if name == DEFAULT_KEYSPACE && self.unsaved.borrow().contains(name) && standby.is_some() => {}
-                Some(_) | None => return Err(says),
+                Some(_) | None => unrest = Err(says),
             }
         }
+        unrest?;
         let lineage = self.lineage(name);
         let is_used = homes.len() == 1 && lineage.home() == homes.first() && lineage.writes_at_home() > 1;
         is_used.then_some(()).ok_or(format!(
