@@ -118,7 +118,7 @@ sections:
       NoLocation: The cluster has no bucket in `spec.backup`. Move the schedule's storage there.
       LocationPending: A new cluster or tenant waits until the backup location has said that its name is free.
       HomeElsewhere: The tenant's home is another cluster, and this is its standby, or the location belongs to another site. The message says how to get it.
-      HandingOver: The tenant is closed, and the other site has not taken it over yet.
+      HandingOver: The tenant is closed while it passes between two sites.
       BackupFailed FollowFailed TestFailed: The schedule's full backup, continuous backup or restore test failed.
   - title: KeyspaceMigration
     names:
@@ -148,6 +148,7 @@ sections:
       StartJob StopJob: Manage the Job of a backup or restore.
       AddFinalizer RemoveFinalizer: Delay deletion until cleanup is done.
       RevisionsSequenced ShardSplit ShardMerged ShardMoved ShardsChanged: An operation on shards has completed.
+      ForcedAway: A forced promotion has taken the tenant from this cluster. The event names the backups with its last writes.
       OperatorChanged TakeCluster: Another installation of the operator has taken over the cluster.
 
 # Statuses, roles, kinds, and words of Kubernetes and cert-manager.

@@ -89,6 +89,12 @@ pub(crate) async fn layout(context: &Context, layout: &ShardLayout, reason: &str
     .await;
 }
 
+/// Warns the former home of a tenant that a forced promotion has taken.
+pub(crate) async fn forced_away(context: &Context, layout: &ShardLayout, note: String) {
+    let (regarding, reason) = (layout.object_ref(&()), "ForcedAway");
+    publish(context, &regarding, None, EventType::Warning, reason, reason, note).await;
+}
+
 /// Reports changed conditions: worse ones as warnings, and Ready. The event names the object's version as related, so
 /// that each transition is an event of its own.
 pub(crate) async fn conditions<K>(context: &Context, object: &K, old: &[Condition], new: &[Condition])

@@ -40,6 +40,8 @@ pub struct StandbyProgress {
     pub failure: Option<String>,
     /// Whether a planned promotion to this site has bound its tenant.
     pub is_ordered: bool,
+    /// Whether its last promotion has taken it from this cluster by force.
+    pub was_forced: bool,
 }
 
 /// Makes a site the home of other clusters' tenants. Equal orders are the same one, which acts once.

@@ -54,6 +54,11 @@ pub(super) async fn write(
             .as_ref()
             .and_then(|standby| homes::lag_seconds(standby, Timestamp::now().as_second().unsigned_abs()));
         new.standby_lag_seconds = lag.map(u64::cast_signed);
+        let is_new_standby = old.standby_lag_seconds.is_none() && lag.is_some();
+        let is_forced = is_new_standby && standby.as_ref().is_some_and(|standby| standby.was_forced);
+        if let Some(cluster) = turn.snapshot.cluster.as_ref().filter(|_| is_forced) {
+            events::forced_away(context, raw, homes::forced_note(cluster, &raw.spec.keyspace)).await;
+        }
         // Its home saves it.
         new.backup.take_if(|_| standby.is_some());
     }

@@ -226,7 +226,7 @@ async fn a_standby_is_closed_shows_its_lag_and_raises_no_alarm_unless_it_fails()
     let current_at = k8s_openapi::jiff::Timestamp::now().as_second() - 500;
     for (failure, degraded) in [(None, "False"), (Some("its backup is damaged"), "True")] {
         let mut report = names(&json!({"default": "here", "blue": {"elsewhere": "a1"}}));
-        report["standbys"] = json!({"blue": {"currentAt": current_at, "failure": failure}});
+        report["standbys"] = json!({"blue": {"currentAt": current_at, "failure": failure, "wasForced": true}});
         agent.tell(&mut harness, report).await;
         assert_eq!(layout_reason(&mut harness, "blue").await, "HomeElsewhere");
         assert!(is_closed(&harness, "blue"));
@@ -237,6 +237,7 @@ async fn a_standby_is_closed_shows_its_lag_and_raises_no_alarm_unless_it_fails()
         );
     }
     harness.reconcile_times(2).await;
+    assert_eq!(super::layouts::events(&harness, "ForcedAway"), 1);
     let metrics = &harness.context.metrics;
     assert_eq!(metrics.standbys.get("shop", "orders", "blue"), Some(current_at));
     assert_eq!(
@@ -246,7 +247,7 @@ async fn a_standby_is_closed_shows_its_lag_and_raises_no_alarm_unless_it_fails()
 
     // The agent has closed a tenant, and its report is from before that.
     agent.tell(&mut harness, names(&json!({"blue": "here"}))).await;
-    assert_eq!(layout_reason(&mut harness, "blue").await, "LocationPending");
+    assert_eq!(layout_reason(&mut harness, "blue").await, "HandingOver");
     assert_eq!(harness.names("raftrestores"), Vec::<String>::new());
     assert_eq!(harness.context.metrics.standbys.get("shop", "orders", "blue"), None);
 }

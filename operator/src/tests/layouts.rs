@@ -10,7 +10,7 @@ fn shards(harness: &Harness, layout: &str) -> usize {
         .map_or(0, Vec::len)
 }
 
-fn events(harness: &Harness, reason: &str) -> usize {
+pub(super) fn events(harness: &Harness, reason: &str) -> usize {
     let server = harness.server.0.lock();
     server.events.iter().filter(|event| *event == reason).count()
 }

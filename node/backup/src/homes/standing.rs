@@ -19,6 +19,10 @@ pub enum HomeDuty {
         order: Option<PromotionOrder>,
         /// The revision with which its home has closed for that.
         released: Option<Revision>,
+        /// Whether its home has deleted it.
+        is_deleted: bool,
+        /// Whether its last promotion has taken it from this cluster by force.
+        was_forced: bool,
     },
     /// Load its newest saved state, and have it serve.
     Open {
@@ -151,6 +155,8 @@ impl HomeTable {
                     home: home.cluster().to_owned(),
                     order: planned.and_then(|(to, _)| self.order_of(to).cloned()),
                     released,
+                    is_deleted: home.state == HomeState::Deleted,
+                    was_forced: self.is_former(own, home) && !home.is_consented,
                 })
             }
             NameStanding::Free

@@ -414,6 +414,11 @@ impl HomeTable {
         };
         let is_same = home.uid() == tenant.uid;
         let may_serve = is_live(tenant) && !self.is_former(own, &home);
+        // Its former home has undone the deletion with which it was promoted.
+        let is_unserved = home.served < home.generation;
+        if is_same && is_live(tenant) && !may_serve && home.state == HomeState::Deleted && is_unserved {
+            home.state = HomeState::Loading;
+        }
         if self.is_due(own, &home) && (is_closed || is_live(tenant) && (may_serve || self.is_own(own, home.cluster())))
         {
             self.take_over(own, &mut home, tenant);

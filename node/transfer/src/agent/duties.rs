@@ -9,7 +9,7 @@ use althing_admin::tenants::state_id;
 use althing_backup::homes::{self, HomeDuty, NewestBackups};
 use althing_backup::target::admin::AdminTarget;
 use althing_backup::{Revision, Target};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::state::{Assignment, DutyOutcome};
@@ -18,8 +18,8 @@ use crate::backup::{now, save_and_close};
 use crate::error::{FailureKind, TransferError};
 use crate::stages::swap_unsaved;
 
-/// For how long a tenant that was promoted by force serves on while its last changes are saved.
-const FORCED_SAVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// For how long a tenant that was promoted by force is frozen at most, while its last changes are saved.
+const FORCED_SAVE_TIMEOUT: Duration = Duration::from_secs(60);
 /// For how long keys with unsaved writes are kept: the default grace period of a deletion.
 const UNSAVED_KEPT_SECONDS: u64 = 7 * 86_400;
 /// That of a keyspace that never had a key.
@@ -159,13 +159,23 @@ impl Agent<'_> {
     ) -> Result<DutyOutcome, TransferError> {
         let (tenant, place) = (&assignment.tenant, (&self.request.location, self.storage));
         let endpoints = self.endpoints.of_keyspace(&tenant.name);
-        let saved = Box::pin(async {
+        let save = async || {
             let _turn = self.readers.acquire().await;
-            save_and_close(place, &endpoints, self.frontend, tenant, generation).await
-        });
+            Box::pin(save_and_close(place, &endpoints, self.frontend, tenant, generation)).await
+        };
+        // Its new home would lack each further write.
+        let freeze = async || drop(self.closure(assignment, generation, ClosureStep::Freeze).await);
+        let insist = async {
+            freeze().await;
+            while let Err(error) = save().await {
+                warn!("keyspace {}: {error}", tenant.name);
+                freeze().await;
+                sleep(self.request.round).await;
+            }
+        };
         if !is_forced {
-            saved.await?;
-        } else if !matches!(timeout(FORCED_SAVE_TIMEOUT, saved).await, Ok(Ok(()))) {
+            save().await?;
+        } else if timeout(FORCED_SAVE_TIMEOUT, insist).await.is_err() {
             warn!("{} has another home, and its last changes are not saved", tenant.name);
             return self.closure(assignment, generation, ClosureStep::Force).await;
         }

@@ -232,13 +232,10 @@ impl Agent<'_> {
         }
         // Both sites have named it.
         let is_consented = order.is_some_and(|order| !order.keyspaces.is_empty());
+        let of_recipients = standby.objection.clone().and_then(|(_, why)| why);
         Ok(DutyOutcome::Followed {
             position: standby.position.clone(),
-            objection: standby
-                .objection
-                .clone()
-                .and_then(|(_, why)| why)
-                .filter(|_| !is_consented),
+            objection: assignment.objection().or(of_recipients.filter(|_| !is_consented)),
         })
     }
 

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use althing_admin::DEFAULT_KEYSPACE;
+use althing_admin::closure::{CLOSURE_PATH, ClosureRequest, ClosureStep};
 use althing_admin::homes::{HomeReport, NameStanding, StandbyProgress};
 use althing_admin::staging::StandbyLoad;
 use althing_admin::tenants::{TenantInfo, parse_state_id, state_id};
@@ -44,6 +45,25 @@ pub(super) struct Assignment {
 }
 
 impl Assignment {
+    /// Why its standby must not be promoted, whatever it has loaded.
+    pub(super) fn objection(&self) -> Option<String> {
+        if matches!(self.duty, HomeDuty::Follow { is_deleted: true, .. }) {
+            return Some("its home has deleted it; undo that there, or delete this layout".to_owned());
+        }
+        let unsaved = self.tenant.closure.filter(|closure| closure.saved_revision.is_none())?;
+        let request = ClosureRequest {
+            keyspace_id: self.tenant.keyspace_id,
+            generation: unsaved.generation,
+            step: ClosureStep::Reopen,
+        };
+        Some(format!(
+            "this cluster could not save its last writes, and keeps them for seven days, or until a forced promotion. To save them, keep \
+             clients away, and send POST {} with {} to the admin API; the step \"discard\" drops them",
+            CLOSURE_PATH.replace("{name}", &self.tenant.name),
+            serde_json::json!(request)
+        ))
+    }
+
     /// Lower ones go first. Backups of a promoted cluster wait for `default`.
     pub(super) fn rank(&self) -> (bool, bool) {
         let can_wait = matches!(self.duty, HomeDuty::Follow { order: None, .. });
@@ -104,11 +124,12 @@ impl AgentState {
         report.age_seconds = self.read_at.map(|at| at.elapsed().as_secs());
         for (name, record) in &self.keyspaces {
             match (&record.duty, &record.failure) {
-                (HomeDuty::Follow { order, .. }, _) => {
+                (HomeDuty::Follow { order, was_forced, .. }, _) => {
                     let progress = StandbyProgress {
                         current_at: record.position.as_ref().and_then(|position| position.time),
                         failure: record.trouble().cloned(),
                         is_ordered: order.is_some(),
+                        was_forced: *was_forced,
                     };
                     report.standbys.insert(name.clone(), progress);
                 }

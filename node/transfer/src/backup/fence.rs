@@ -34,7 +34,7 @@ pub(super) async fn confirm_regularly(storage: &Storage, status: &FollowerStatus
             Ok(homes) => {
                 let mut state = status.state();
                 let cluster = state.cluster.clone();
-                state.confirm(times.clone(), |keyspace| homes.has_lost(&cluster, keyspace));
+                state.confirm(times.clone(), now(), |keyspace| homes.has_lost(&cluster, keyspace));
                 state.has_standby = homes.has_standby(now());
                 last = (times, Instant::now());
             }

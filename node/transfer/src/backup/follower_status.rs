@@ -46,8 +46,8 @@ pub(super) struct FollowerState {
     pub(super) conflict: Option<String>,
     /// What may be reported; `None`: all that is saved.
     pub(super) confirmed: Option<SavedTimes>,
-    /// The keyspaces that a promotion has taken from the cluster, with their names.
-    pub(super) lost: BTreeMap<u32, String>,
+    /// The keyspaces that a promotion has taken from the cluster, each with the time at which its name was found to be back.
+    lost: BTreeMap<u32, Option<u64>>,
     /// Whether another site follows the location.
     pub(super) has_standby: bool,
 }
@@ -101,16 +101,22 @@ impl FollowerState {
     }
 
     /// Takes times from before a reading of the location. Those of a keyspace that `is_lost` by it stay as they were.
-    pub(super) fn confirm(&mut self, mut times: SavedTimes, is_lost: impl Fn(&str) -> bool) {
-        let before = self.confirmed.take().unwrap_or_default();
-        self.lost.clear();
+    pub(super) fn confirm(&mut self, mut times: SavedTimes, now: u64, is_lost: impl Fn(&str) -> bool) {
+        let (before, lost) = (
+            self.confirmed.take().unwrap_or_default(),
+            std::mem::take(&mut self.lost),
+        );
         // One that has closed meanwhile may be lost too.
         times.each.retain(|id, _| self.names.contains_key(id));
-        for (id, name) in self.names.iter().filter(|(_, name)| is_lost(name)) {
-            self.lost.insert(*id, name.clone());
-            times.each.remove(id);
-            times.each.extend(before.each.get_key_value(id));
-            times.common = before.common;
+        for (id, name) in &self.names {
+            let back_at = lost.get(id).map(|at| at.unwrap_or(now)).filter(|_| !is_lost(name));
+            // The name may be back for another keyspace, with the other site's keys.
+            if is_lost(name) || back_at.is_some() && self.last_listed.get(id).copied() <= back_at {
+                self.lost.insert(*id, back_at);
+                times.each.remove(id);
+                times.each.extend(before.each.get_key_value(id));
+                times.common = before.common;
+            }
         }
         self.confirmed = Some(times);
     }
@@ -164,9 +170,8 @@ impl FollowerStatus {
             let progress = KeyspaceProgress {
                 from: state.from.get(id).copied(),
                 until: times.each.get(id).copied(),
-                failure: state
-                    .lost
-                    .get(id)
+                failure: (state.names.get(id))
+                    .filter(|_| state.lost.contains_key(id))
                     .map(|name| promoted_away(name))
                     .or_else(|| state.failures.get(id).cloned()),
             };
@@ -242,13 +247,23 @@ mod tests {
             }
             assert_eq!(told(), before);
             let times = status.state().saved_times();
-            status.state().confirm(times, |name| name == lost);
+            status.state().confirm(times, time, |name| name == lost);
             assert_eq!((told(), status.report(true).until), (after.map(Some), Some(100)));
+        }
+        for (listed_at, until) in [(111, 100), (112, 110)] {
+            status.state().last_listed.insert(1, listed_at);
+            let times = status.state().saved_times();
+            status.state().confirm(times, listed_at, |_| false);
+            assert_eq!(
+                told()[0],
+                Some(until),
+                "when its name is back, and it is listed at {listed_at}"
+            );
         }
         status.state().retain(|id| id != 1);
         status.state().extend(1, 120);
         let times = status.state().saved_times();
-        status.state().confirm(times, |name| name == "blue");
+        status.state().confirm(times, 120, |name| name == "blue");
         assert_eq!(told(), [None, Some(110)], "after a heartbeat that was under way");
     }
 

@@ -30,7 +30,7 @@ pub(crate) enum Maintenance {
     SupportBundle(SupportBundle),
     /// Disaster recovery: rebuild a cluster from its survivors after permanent quorum loss; can lose acknowledged writes
     Recover(Recover),
-    /// Disaster recovery: take over the tenants of the lost clusters that have saved to this cluster's backup location
+    /// Make this namespace the home of tenants that it follows: as a planned move, or by force after a loss
     Promote(Promote),
 }
 

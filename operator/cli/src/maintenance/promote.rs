@@ -25,8 +25,10 @@ fn describe(home: &OtherHomeStatus) -> String {
         |until| format!("saved at least until {}", until.0),
     );
     format!(
-        "cluster {}{name}: {} keyspaces, {saved}",
-        home.cluster_id, home.keyspaces
+        "cluster {}{name}: {} {}, {saved}",
+        home.cluster_id,
+        home.keyspaces,
+        if home.keyspaces == 1 { "keyspace" } else { "keyspaces" }
     )
 }
 
@@ -90,17 +92,30 @@ fn standbys(layouts: &[ShardLayout], keyspaces: &[String]) -> Result<Vec<String>
     let meant = Vec::from_iter(layouts.iter().filter(is_standby).filter(is_meant));
     let lacks = |name: &&String| *name != DEFAULT_KEYSPACE && meant.iter().all(|layout| layout.spec.keyspace != **name);
     if let Some(name) = keyspaces.iter().find(lacks) {
-        return Err(format!(
-            "this namespace has no standby of keyspace {name}\n  apply its ShardLayout here, and wait for the reason HomeElsewhere"
-        ));
+        let advice = match layouts.iter().find(|layout| layout.spec.keyspace == *name) {
+            Some(layout) => format!(
+                "it may serve here already; see `kubectl get shardlayout {}`",
+                layout.name_any()
+            ),
+            None => "check the name with `kubectl get shardlayouts`, or apply its ShardLayout here".to_owned(),
+        };
+        return Err(format!("this namespace has no standby of keyspace {name}\n  {advice}"));
     }
-    let mut by_lag = BTreeMap::<Option<i64>, Vec<&str>>::new();
-    for layout in meant {
-        let lag = layout.status.as_ref().and_then(|status| status.standby_lag_seconds);
-        by_lag.entry(lag).or_default().push(&layout.spec.keyspace);
+    let mut by_lag = BTreeMap::<(bool, Option<i64>), Vec<&str>>::new();
+    for (layout, status) in meant
+        .iter()
+        .filter_map(|layout| Some((layout, layout.status.as_ref()?)))
+    {
+        let is_degraded = (status.conditions.iter()).any(|one| one.type_ == "Degraded" && one.status == "True");
+        let state = (is_degraded, status.standby_lag_seconds.filter(|_| !is_degraded));
+        by_lag.entry(state).or_default().push(&layout.spec.keyspace);
     }
-    let line = |(lag, names): (Option<i64>, Vec<&str>)| {
-        let state = lag.map_or_else(|| "not loaded yet".to_owned(), |lag| format!("at most {lag} s behind"));
+    let line = |(state, names): ((bool, Option<i64>), Vec<&str>)| {
+        let state = match state {
+            (true, _) => "may stay closed, as their layouts say".to_owned(),
+            (false, None) => "not loaded yet".to_owned(),
+            (false, Some(lag)) => format!("at most {lag} s behind"),
+        };
         let more = if names.len() > NAMES_MAX {
             format!(" and {} more", names.len() - NAMES_MAX)
         } else {
@@ -157,28 +172,37 @@ async fn new_order(args: &Promote, cluster: &RaftCluster, kubernetes: &Kubernete
     Ok(order)
 }
 
+fn subject(order: &Promotion) -> String {
+    let named = order.keyspaces.as_ref();
+    named.map_or_else(|| "all tenants".to_owned(), |named| named.join(", "))
+}
+
 pub(super) async fn run(args: &Promote, kubernetes: &Kubernetes) -> Result<(), Error> {
     let (cluster, _) = kubernetes.cluster(&args.cluster).await?;
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
     let watch = format!("`kubectl get shardlayouts -n {namespace}` shows");
+    let present = cluster
+        .spec
+        .backup
+        .as_ref()
+        .and_then(|backup| backup.promotion.as_ref());
     let (promotion, outcome) = if args.cancel {
         location(&cluster).map_err(Error::Maintenance)?;
-        (
-            None,
-            format!("has no order; {watch} which tenants have switched already"),
-        )
+        let state = if present.is_some() {
+            "has no order any more"
+        } else {
+            "had no order"
+        };
+        (None, format!("{state}; {watch} which tenants have switched already"))
     } else if args.consent {
         let request = location(&cluster).map_err(Error::Maintenance)?.request.ok_or_else(|| {
             Error::Maintenance(format!(
                 "no planned promotion waits for the consent of RaftCluster {name}\n  run `promote --planned` at the other site, and wait half a minute"
             ))
         })?;
-        let which = request
-            .keyspaces
-            .as_ref()
-            .map_or_else(|| "all tenants".to_owned(), |named| named.join(", "));
         let outcome = format!(
-            "hands {which} over to cluster {}; {watch} each as HomeElsewhere then",
+            "hands {} over to cluster {}; {watch} each as HomeElsewhere then",
+            subject(&request),
             request.to
         );
         (Some(request), outcome)
@@ -186,10 +210,18 @@ pub(super) async fn run(args: &Promote, kubernetes: &Kubernetes) -> Result<(), E
         let next = if args.force {
             format!("is promoted; {watch} each tenant as ready once it is loaded")
         } else {
-            "waits for the home; there, run `kubectl althing promote CLUSTER --consent`".to_owned()
+            format!("waits for the home; in its namespace, run `kubectl althing promote {name} --consent`")
         };
         (Some(new_order(args, &cluster, kubernetes).await?), next)
     };
+    let is_pending = location(&cluster).is_ok_and(|location| location.is_promoting);
+    let replaced = present.filter(|present| is_pending && promotion.as_ref().is_some_and(|order| order != *present));
+    let mut lines = Vec::from_iter(replaced.map(|order| {
+        format!(
+            "the planned promotion of {} is cancelled; a cluster has one order",
+            subject(order)
+        )
+    }));
     // A merge would keep the fields of an earlier order.
     let promotion = promotion.map(|order| json!({"from": order.from, "to": order.to, "keyspaces": order.keyspaces, "force": order.force, "id": order.id}));
     let patch = Patch::Merge(json!({"spec": {"backup": {"promotion": promotion}}}));
@@ -198,7 +230,8 @@ pub(super) async fn run(args: &Promote, kubernetes: &Kubernetes) -> Result<(), E
         .patch(&name, &PatchParams::default(), &patch)
         .await;
     patched.map_err(|error| kubernetes.failed(&format!("cannot change raftcluster/{name}"), error))?;
-    print_lines(&[format!("{}: raftcluster/{name} {outcome}", kubernetes.place())])
+    lines.push(format!("{}: raftcluster/{name} {outcome}", kubernetes.place()));
+    print_lines(&lines)
 }
 
 #[cfg(test)]

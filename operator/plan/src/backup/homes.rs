@@ -68,10 +68,10 @@ fn obstacle(reason: Reason, message: String) -> Obstacle {
     Obstacle { reason, message, stuck }
 }
 
-fn promote_command(cluster: &RaftCluster) -> String {
+fn promote_command(cluster: &RaftCluster, flags: &str) -> String {
     let [name, namespace] =
         [&cluster.metadata.name, &cluster.metadata.namespace].map(|part| part.clone().unwrap_or_default());
-    format!("`kubectl althing promote {name} -n {namespace}`")
+    format!("`kubectl althing promote {name} -n {namespace}{flags}`")
 }
 
 /// What an agent has said of one name.
@@ -86,6 +86,7 @@ pub struct NameReport {
 /// What a location says of a keyspace, for an object that would fill it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NameVerdict {
+    keyspace: String,
     standing: NameStanding,
     /// Why the keyspace cannot begin; `None` if its name is free.
     hindrance: Option<Obstacle>,
@@ -108,15 +109,16 @@ impl NameVerdict {
             .as_ref()
             .and_then(|all| all.get(ANNOTATION_RESTORE_INTO));
         let consent = format!("{ANNOTATION_RESTORE_INTO}={}", id.map_or("", String::as_str));
-        let promote = promote_command(cluster);
+        let promote = promote_command(cluster, "");
         let hindrance = if let NameStanding::Elsewhere(home) = &standing {
-            Some(standby_obstacle(&promote, keyspace, home, &standby.unwrap_or_default()))
+            Some(standby_obstacle(cluster, keyspace, home, &standby.unwrap_or_default()))
         } else {
             hindrance(&promote, &consent, keyspace, &standing)
         };
         Self {
             hindrance,
             has_consent: id.is_some() && named == id,
+            keyspace: keyspace.to_owned(),
             standing,
         }
     }
@@ -161,6 +163,8 @@ impl NameVerdict {
             NameStanding::Due(_) | NameStanding::Unloadable(_) | NameStanding::Elsewhere(_) => {
                 KeyspaceStart::Closed(obstacle)
             }
+            // It has closed since the agent's last reading, or opened just before.
+            NameStanding::Here if exists => KeyspaceStart::Refused(handing_over(&self.keyspace, "between two sites")),
             // A restore that a person has begun has closed it.
             NameStanding::Awaited | NameStanding::Unrecorded if exists => KeyspaceStart::AsDeclared,
             NameStanding::Free
@@ -176,20 +180,49 @@ impl NameVerdict {
     }
 }
 
-fn standby_obstacle(promote: &str, keyspace: &str, home: &str, standby: &StandbyProgress) -> Obstacle {
+fn handing_over(keyspace: &str, way: &str) -> Obstacle {
+    let message = format!(
+        "keyspace {keyspace} is closed while it passes {way}. That needs the bucket of spec.backup, and so does `kubectl althing \
+         promote --cancel`, which undoes a planned one"
+    );
+    obstacle(Reason::HandingOver, message)
+}
+
+/// What the owner of a tenant's former home is told after a forced promotion.
+#[must_use]
+pub fn forced_note(cluster: &RaftCluster, keyspace: &str) -> String {
+    let id = cluster.status.as_ref().and_then(|status| status.cluster_id.as_deref());
+    format!(
+        "keyspace {keyspace} was taken from here by force, and its home may lack the last writes; the backups with the history {} have them",
+        id.unwrap_or_default()
+    )
+}
+
+fn standby_obstacle(cluster: &RaftCluster, keyspace: &str, home: &str, standby: &StandbyProgress) -> Obstacle {
+    let promote = promote_command(cluster, &format!(" --keyspace {keyspace} --planned"));
     let state = match (&standby.failure, standby.is_ordered, standby.current_at) {
         (Some(failure), ..) => format!("its standby here fails: {failure}"),
         (None, true, Some(_)) => {
-            "its standby here serves once that cluster has consented with `kubectl althing promote --consent`"
+            "its standby here serves once that cluster has handed it over, which needs `kubectl althing promote --consent` there"
                 .to_owned()
         }
         (None, true, None) => "its standby here is being loaded for a planned promotion".to_owned(),
-        (None, false, Some(_)) => format!("its standby here serves after {promote}"),
-        (None, false, None) => format!("its standby here is being loaded, and serves after {promote}"),
+        (None, false, Some(_)) => format!("its standby here serves after {promote}, or --force"),
+        (None, false, None) => format!("its standby here is being loaded, and serves after {promote}, or --force"),
     };
+    let location = cluster.status.iter().flat_map(|status| &status.location);
+    let mut others = location.flat_map(|location| &location.other_homes);
+    let name = others
+        .find(|other| other.cluster_id == home)
+        .and_then(|other| other.name.as_ref());
+    let name = name.map(|name| format!(" ({name})")).unwrap_or_default();
+    let mut message = format!("the home of keyspace {keyspace} is cluster {home}{name}; {state}");
+    if standby.was_forced && standby.failure.is_none() {
+        message = format!("{message}. Note that {}", forced_note(cluster, keyspace));
+    }
     Obstacle {
         reason: Reason::HomeElsewhere,
-        message: format!("the home of keyspace {keyspace} is cluster {home}; {state}"),
+        message,
         stuck: standby.failure.is_some(),
     }
 }
@@ -205,16 +238,11 @@ fn hindrance(promote: &str, consent: &str, keyspace: &str, standing: &NameStandi
             Reason::LocationPending,
             format!("the location of spec.backup does not have the last change of keyspace {keyspace} yet"),
         ),
-        NameStanding::Leaving(to) => (
-            Reason::HandingOver,
-            format!(
-                "keyspace {keyspace} is closed until cluster {to} has taken it over; if that lasts, `kubectl althing promote --cancel` at either site undoes it"
-            ),
-        ),
+        NameStanding::Leaving(to) => return Some(handing_over(keyspace, &format!("to cluster {to}"))),
         NameStanding::Reserved => (
             Reason::HomeElsewhere,
             format!(
-                "only another namespace may create keyspace {keyspace} in the location of spec.backup. Declare it there, or take its place by {promote}, or name another folder"
+                "only another namespace may create keyspace {keyspace} in the location of spec.backup. Declare it there, or name another folder. If that namespace is lost, run {promote}"
             ),
         ),
         NameStanding::Elsewhere(home) | NameStanding::Conflict(home) => (
@@ -301,7 +329,7 @@ fn conflict(promote: &str, report: &HomeReport) -> Option<Obstacle> {
 /// `is_ordered`: a person has ordered a restore of it.
 #[must_use]
 pub fn plan(cluster: &RaftCluster, report: Option<&HomeReport>, default: NameReport, is_ordered: bool) -> LocationPlan {
-    let promote = promote_command(cluster);
+    let promote = promote_command(cluster, "");
     let told = cluster.status.as_ref().and_then(|status| status.location.clone());
     let mut status = told.unwrap_or_default();
     if let Some(report) = report {

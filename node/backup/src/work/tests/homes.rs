@@ -493,6 +493,42 @@ async fn an_order_of_one_tenant_leaves_the_others_and_the_names_and_acts_once() 
 }
 
 #[tokio::test]
+async fn a_deletion_that_is_undone_after_a_forced_promotion_is_undone_at_the_new_home() {
+    let (storage, mut first, blue) = first_day().await;
+    first.has(&blue.0, TenantPhase::Deleted);
+    first.round(&storage).await;
+    let mut second = Cluster::declared(5, "cp", &[]);
+    second.follows("blue", 1, 3);
+    let duty = second.duty(&storage, "blue").await;
+    assert!(matches!(duty, Some(HomeDuty::Follow { is_deleted: true, .. })));
+    second = second.promoted(&[1]);
+    assert!(matches!(second.duty(&storage, "blue").await, Some(HomeDuty::Adopt(_))));
+    first.has(&blue.0, TenantPhase::Live);
+    assert_eq!(first.round(&storage).await.standing("blue"), Leaving(id(5)));
+    assert!(matches!(
+        second.duty(&storage, "blue").await,
+        Some(HomeDuty::Open { .. })
+    ));
+
+    // A deletion at the new home stands, although the first still serves.
+    for phase in [TenantPhase::Live, TenantPhase::Deleted] {
+        second.has(&blue.0, phase);
+        second.round(&storage).await;
+    }
+    first.round(&storage).await;
+    first.has(&blue.0, TenantPhase::Loading);
+    let duty = first.duty(&storage, "blue").await;
+    assert!(matches!(
+        duty,
+        Some(HomeDuty::Follow {
+            is_deleted: true,
+            was_forced: true,
+            ..
+        })
+    ));
+}
+
+#[tokio::test]
 async fn a_keyspace_that_is_born_closed_never_begins_empty_after_a_loss_unless_it_is_an_unused_default() {
     let (storage, mut first, _) = first_day().await;
     first.has(&tenant("imported", 1, 7).0, TenantPhase::Loading);

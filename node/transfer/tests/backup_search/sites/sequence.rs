@@ -373,21 +373,16 @@ impl SiteSequence {
     /// Waits until the location has the purge: a loss before that would bring the former tenant back.
     async fn recreate(&self, name: &'static str, cluster: &SiteCluster) {
         let _turn = self.clients.write().await;
-        let uid = cluster.list().await.unwrap().named(name).unwrap().uid.clone();
-        cluster.member.purge(&uid).await;
-        let is_free = async || {
-            let standing = cluster.report().await?.standing(name);
-            (cluster.list().await?.named(name).is_none()
-                && matches!(standing, NameStanding::Free | NameStanding::Reserved))
-            .then_some(())
-        };
-        eventually("the name is free", is_free).await;
+        cluster.free_name(name).await;
         // As the manual says for a name that is used again.
-        for other in self.clusters_with(name) {
-            if let Some(standby) = other.list().await.and_then(|list| list.named(name).cloned()) {
+        for other in self.clusters() {
+            let Some(list) = other.list().await else { continue };
+            if let Some(departure) = list.departure(name) {
+                other.member.purge(&departure.uid).await;
+            } else if list.named(name).is_some() {
                 let is_creator = other.report().await.is_none_or(|report| report.creates_names);
                 if is_creator || self.next_number().is_multiple_of(2) {
-                    other.member.purge(&standby.uid).await;
+                    other.free_name(name).await;
                 }
             }
         }
@@ -481,6 +476,7 @@ impl SiteSequence {
                 }
                 return Err(says);
             }
+            cluster.discard_unsaved(name).await;
             match self.place(&cluster, name).await {
                 Some(place) if standing == NameStanding::Here => homes.push(place),
                 None if standby

@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
+use althing_admin::closure::{ClosureRequest, ClosureStep};
 use althing_admin::homes::{HomeReport, NameStanding, PromotionOrder};
 use althing_admin::tenants::TenantList;
 use althing_admin::transfer::TransferReport;
@@ -21,6 +22,7 @@ use tracing::Instrument;
 
 use crate::clock::DAY;
 use crate::cluster::Cluster;
+use crate::eventually;
 use crate::frontend::SilentFrontend;
 use crate::step::Schedule;
 
@@ -192,6 +194,35 @@ impl SiteCluster {
     pub(super) async fn list(&self) -> Option<TenantList> {
         self.is_bootstrapped.get().then_some(())?;
         self.member.target(DEFAULT_KEYSPACE).tenants().await.ok()
+    }
+
+    /// Purges a keyspace, and waits until the agent's report has that.
+    pub(super) async fn free_name(&self, name: &str) {
+        let uid = self.list().await.unwrap().named(name).unwrap().uid.clone();
+        self.member.purge(&uid).await;
+        eventually("it is gone", async || {
+            self.list().await?.named(name).is_none().then_some(())
+        })
+        .await;
+        // A round that has listed it may still be under way.
+        tokio::time::sleep(ROUND * 2).await;
+        let is_free = |standing| matches!(standing, NameStanding::Free | NameStanding::Reserved);
+        eventually("the name is free", async || {
+            is_free(self.report().await?.standing(name)).then_some(())
+        })
+        .await;
+    }
+
+    /// As a standby's message tells a person.
+    pub(super) async fn discard_unsaved(&self, name: &str) -> Option<()> {
+        self.report().await?.standbys.get(name)?.failure.as_ref()?;
+        let tenant = self.list().await?.named(name)?.clone();
+        let request = ClosureRequest {
+            keyspace_id: tenant.keyspace_id,
+            generation: tenant.closure.filter(|kept| kept.saved_revision.is_none())?.generation,
+            step: ClosureStep::Discard,
+        };
+        self.member.target(name).closure(request).await.ok().map(drop)
     }
 
     /// One turn of the operator, which has these layouts for the cluster.
