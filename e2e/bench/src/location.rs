@@ -92,7 +92,7 @@ impl Location {
     /// Makes a cluster the home of its tenants, and saves them continuously.
     pub(crate) fn save(&self, cluster: &Cluster, name: &str) -> Result<(Agent, Background)> {
         let mut agent = self.agent(cluster, name, None)?;
-        agent.wait_for(|report| !report.names.is_empty())?;
+        agent.wait_for(|report| report.creates_names)?;
         Ok((agent, self.run("backup", cluster, &["--follow".to_owned()])?))
     }
 }
