@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [kubernetes, release, upgrades, tenants, migrations, backups, etcd, applications, search, simulator, durability, limits, sql, web, tools]
+        part: [kubernetes, release, upgrades, tenants, migrations, backups, sites, etcd, applications, search, simulator, durability, limits, sql, web, tools]
         tools: [prebuilt]
         # The source builds have the newest Kubernetes.
         include:
