@@ -298,11 +298,11 @@ impl HomeTable {
     /// Whether a promotion has taken a keyspace from a cluster, so that what it saves of that counts no more.
     #[must_use]
     pub fn has_lost(&self, cluster: &str, keyspace: &str) -> bool {
-        let record = self.clusters.get(cluster).cloned().unwrap_or_default();
+        let record = self.clusters.get(cluster);
         let known = OwnCluster {
             id: cluster.to_owned(),
-            name: record.name.unwrap_or_default(),
-            object: record.object.unwrap_or_default(),
+            name: record.and_then(|record| record.name.clone()).unwrap_or_default(),
+            object: self.object(cluster).cloned().unwrap_or_default(),
             ..OwnCluster::default()
         };
         self.home(&known, keyspace)

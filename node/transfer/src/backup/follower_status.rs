@@ -109,9 +109,10 @@ impl FollowerState {
         // One that has closed meanwhile may be lost too.
         times.each.retain(|id, _| self.names.contains_key(id));
         for (id, name) in &self.names {
-            let back_at = lost.get(id).map(|at| at.unwrap_or(now)).filter(|_| !is_lost(name));
+            let is_away = is_lost(name);
+            let back_at = lost.get(id).map(|at| at.unwrap_or(now)).filter(|_| !is_away);
             // The name may be back for another keyspace, with the other site's keys.
-            if is_lost(name) || back_at.is_some() && self.last_listed.get(id).copied() <= back_at {
+            if is_away || back_at.is_some() && self.last_listed.get(id).copied() <= back_at {
                 self.lost.insert(*id, back_at);
                 times.each.remove(id);
                 times.each.extend(before.each.get_key_value(id));
