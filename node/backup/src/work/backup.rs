@@ -132,15 +132,15 @@ impl Backups<'_> {
     pub async fn full(&self, stored: &mut Stored) -> Result<Manifest, BackupError> {
         let mut tries = 1;
         loop {
-            match self.full_at(stored, &self.source.head().await?).await {
+            match self.full_at(stored, &self.source.head().await?, (self.now)()).await {
                 Err(BackupError::Compacted { .. }) if tries < TRIES_MAX => tries += 1,
                 written => return written,
             }
         }
     }
 
-    /// As [`Backups::full`], at the revision of a head that has just been read.
-    async fn full_at(&self, stored: &mut Stored, head: &Head) -> Result<Manifest, BackupError> {
+    /// As [`Backups::full`], at the revision of a head that was read at a `time`.
+    async fn full_at(&self, stored: &mut Stored, head: &Head, time: u64) -> Result<Manifest, BackupError> {
         let content = Content::Full {
             revision: head.revision.0,
         };
@@ -151,6 +151,7 @@ impl Backups<'_> {
             tenant.moves.extend(earlier);
         }
         let mut manifest = self.manifest(head, content, self.format(tenant, false)?);
+        manifest.marks[0].time = time;
         let reader = PinnedReader::new(self.source, head.revision);
         let written = tokio::select! {
             written = self.write_keys(head, &reader, stored, &mut manifest) => written,

@@ -2,6 +2,7 @@
 //! fails does not keep the others from being saved.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::time::Duration;
 
 use althing_admin::DEFAULT_KEYSPACE;
@@ -17,7 +18,6 @@ use althing_backup::source::Source;
 use althing_backup::target::admin::AdminTarget;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::fence::promoted_away;
@@ -31,8 +31,10 @@ use crate::error::TransferError;
 
 /// How soon a follower notices a keyspace that comes or goes. Around a move, the delays at both ends and the switch must fit between two marks.
 const LIST_INTERVAL: Duration = Duration::from_secs(1);
-/// After so many lists it looks at the layouts.
-const LISTS_PER_INDEX: u32 = 5;
+/// After so many lists it ends the followers of keyspaces that have left, which have read their last changes by then.
+const LISTS_PER_DEPARTURE: u32 = 5;
+/// Between two looks at the layouts.
+const INDEX_INTERVAL: Duration = Duration::from_secs(5);
 /// A follower that lasts for so many segments works. Storage that only refuses writes lets it start.
 const STABLE_SEGMENTS: u32 = 3;
 /// Seconds between two looks of a follower at the index, if nothing changes. It is written again when it is a day old.
@@ -255,7 +257,8 @@ pub(super) async fn save(run: &BackupRun<'_>, endpoints: &Endpoints) -> Result<T
 /// Follows one keyspace until `left` comes.
 async fn follow_keyspace(follower: &FollowerRun<'_>, endpoints: Endpoints, id: u32, left: StopSignal) {
     let (name, status) = (&endpoints.keyspace, follower.status);
-    let mut has_failed = false;
+    // A member may lag behind the list for a moment, and a tenant that has moved in cannot wait.
+    let (mut has_failed, mut pause) = (false, LIST_INTERVAL / 4);
     while !left.has_come() {
         let clear_failure = async {
             loop {
@@ -281,18 +284,20 @@ async fn follow_keyspace(follower: &FollowerRun<'_>, endpoints: Endpoints, id: u
                 status.state().failures.insert(id, failure);
             }
         }
-        left.unless(tokio::time::sleep(RETRY_PAUSE)).await;
+        let pause = std::mem::replace(&mut pause, RETRY_PAUSE);
+        left.unless(tokio::time::sleep(pause)).await;
     }
     status.state().last_listed.remove(&id);
 }
 
-/// The tenants, as soon as there is one to follow that is not among `ids`. `None`: none has come, and the index is due.
-async fn newcomers(
+/// The tenants, as soon as there is one to follow that is not among `ids`, or else after some lists.
+async fn next_tenants(
     cluster: &AdminTarget,
     status: &FollowerStatus,
     ids: &BTreeSet<u32>,
-) -> Result<Option<Vec<TenantInfo>>, TransferError> {
-    for _ in 0..LISTS_PER_INDEX {
+) -> Result<Vec<TenantInfo>, TransferError> {
+    let mut lists = 0;
+    loop {
         tokio::time::sleep(LIST_INTERVAL).await;
         let (asked, list) = (now(), present(cluster).await?);
         let loaded = list
@@ -303,11 +308,36 @@ async fn newcomers(
             loaded.map(|tenant| tenant.keyspace_id).partition(|id| ids.contains(id));
         let present = known.into_iter().filter(|id| !has_moved(&list, *id));
         status.state().last_listed.extend(present.map(|id| (id, asked)));
-        if !new.is_empty() {
-            return Ok(Some(list.tenants));
+        lists += 1;
+        if !new.is_empty() || lists == LISTS_PER_DEPARTURE {
+            return Ok(list.tenants);
         }
     }
-    Ok(None)
+}
+
+/// Runs beside the lists, which must not wait for the storage.
+async fn index_regularly(run: &BackupRun<'_>, cluster: &AdminTarget, status: &FollowerStatus) -> Infallible {
+    let mut indexed = None;
+    loop {
+        tokio::time::sleep(INDEX_INTERVAL).await;
+        let look = async {
+            let (listed, layouts) = with_layouts(cluster).await?;
+            let saved = BTreeSet::from_iter(status.state().saved.keys().copied());
+            let uids = uids(status, &saved, &listed);
+            let changes = (listed.tenants, listed.orders, listed.purged, layouts);
+            let state = Some((changes, uids.clone(), now() / INDEX_LOOK_SECONDS, run.turns.ended()));
+            // Requests to the storage cost money.
+            if state != indexed {
+                write_index(run, cluster, &uids).await?;
+                indexed = state;
+            }
+            Ok::<_, TransferError>(())
+        };
+        match look.await {
+            Ok(()) => status.state().fault = None,
+            Err(error) => note_fault(status, &error),
+        }
+    }
 }
 
 /// Follows all keyspaces, also those that come later, until it is stopped.
@@ -319,7 +349,7 @@ pub(super) async fn follow(follower: &FollowerRun<'_>, endpoints: &Endpoints) ->
     let Some(list) = stop.unless(present(&cluster)).await else {
         return Ok(());
     };
-    let (mut tenants, mut indexed, mut looked) = (list?.tenants, None, Instant::now());
+    let (mut tenants, mut indexing) = (list?.tenants, Box::pin(index_regularly(run, &cluster, status)));
     loop {
         tenants.retain(|tenant| tenant.phase != TenantPhase::Loading);
         let ids = BTreeSet::from_iter(tenants.iter().map(|tenant| tenant.keyspace_id));
@@ -337,36 +367,12 @@ pub(super) async fn follow(follower: &FollowerRun<'_>, endpoints: &Endpoints) ->
                 sender
             });
         }
-        let list = async {
-            // Tenants that come each second must not put off the index.
-            if let Some(tenants) = newcomers(&cluster, status, &ids).await?
-                && looked.elapsed() < LIST_INTERVAL * LISTS_PER_INDEX * 2
-            {
-                return Ok(tenants);
-            }
-            looked = Instant::now();
-            let (listed, layouts) = with_layouts(&cluster).await?;
-            let saved = BTreeSet::from_iter(status.state().saved.keys().copied());
-            let uids = uids(status, &saved, &listed);
-            let changes = (listed.tenants.clone(), listed.orders, listed.purged, layouts);
-            let state = Some((changes, uids.clone(), now() / INDEX_LOOK_SECONDS, run.turns.ended()));
-            // Requests to the storage cost money.
-            if state != indexed {
-                // New tenants are followed even so.
-                if let Err(error) = write_index(run, &cluster, &uids).await {
-                    note_fault(status, &error);
-                    return Ok(listed.tenants);
-                }
-                indexed = state;
-            }
-            status.state().fault = None;
-            Ok::<_, TransferError>(listed.tenants)
-        };
-        let mut list = std::pin::pin!(stop.unless(list));
+        let mut list = std::pin::pin!(stop.unless(next_tenants(&cluster, status, &ids)));
         let listed = loop {
             tokio::select! {
                 listed = &mut list => break listed,
                 Some(()) = followers.next() => {}
+                never = &mut indexing => match never {},
             }
         };
         match listed {
@@ -375,7 +381,7 @@ pub(super) async fn follow(follower: &FollowerRun<'_>, endpoints: &Endpoints) ->
             None => break,
         }
     }
-    drop(senders);
+    drop((senders, indexing));
     // The last look at the list may be before a tenant's first backup, or a purge.
     let saved = BTreeSet::from_iter(status.state().saved.keys().copied());
     let index = async {

@@ -54,9 +54,7 @@ impl Backups<'_> {
         let mut compactions = 0;
         loop {
             let followed = async {
-                let stored = self.stored().await?;
-                stored.unreadable.iter().for_each(|backup| warn(&backup.to_string()));
-                let (first, stored) = self.begin(stored, turns, compactions > 0).await?;
+                let (first, stored) = self.begin(turns, compactions > 0, warn).await?;
                 compactions = 0;
                 self.follow_changes(position.insert(first), stored, (turns, rhythm), warn, tell, pruned)
                     .await
@@ -141,13 +139,42 @@ impl Backups<'_> {
         })
     }
 
+    /// At the newest revision, with the time at which it was that.
+    async fn present_position(&self) -> Result<(FollowerPosition, u64), BackupError> {
+        let (head, time) = (self.source.head().await?, (self.now)());
+        let users = self.source.users().await?;
+        Ok((self.position(&head, head.revision, users).await?, time))
+    }
+
+    /// Lists the backups, and reads changes meanwhile.
+    async fn stored_beside(&self, position: Option<&mut FollowerPosition>) -> Result<Stored, BackupError> {
+        let Some(position) = position else {
+            return self.stored().await;
+        };
+        let read = self.gather(&mut *position.stream, &mut position.segment, End::Size, position.known);
+        tokio::select! {
+            biased;
+            stored = self.stored() => stored,
+            Err(error) = read => Err(error),
+        }
+    }
+
     /// Goes on from the writer's backups, or else writes all keys. Changes are read meanwhile, before a compaction takes them.
+    ///
+    /// A tenant that has moved in is saved as it was before the listing and the wait for a turn, which would leave a gap after the
+    /// backups of its former home.
     async fn begin(
         &self,
-        mut stored: Stored,
         turns: &FullBackupTurns,
         is_compacted: bool,
+        warn: &(dyn Fn(&str) + Sync),
     ) -> Result<(FollowerPosition, Stored), BackupError> {
+        let mut arrival = None;
+        if !is_compacted && self.tenant.is_some_and(|tenant| !tenant.moves.is_empty()) {
+            arrival = Some(self.present_position().await?);
+        }
+        let mut stored = self.stored_beside(arrival.as_mut().map(|(early, _)| early)).await?;
+        stored.unreadable.iter().for_each(|backup| warn(&backup.to_string()));
         let head = self.source.head().await?;
         if let Some(after) = self.end(&stored, &head).filter(|_| !is_compacted) {
             return Ok((
@@ -155,18 +182,24 @@ impl Backups<'_> {
                 stored,
             ));
         }
+        // Another writer may have saved a later revision meanwhile.
+        let newest = stored.own.iter().map(|backup| backup.content.through()).max();
         let mut withheld = Vec::new();
-        let first = async {
-            let head = self.source.head().await?;
-            let mut position = self.position(&head, head.revision, self.source.users().await?).await?;
-            tokio::select! {
-                biased;
-                full = self.full_at(&mut stored, &head) => full.map(drop)?,
-                Err(error) = self.withhold(&mut position, &mut withheld) => return Err(error),
-            }
-            Ok(position)
+        let mut position = if let Some((mut early, time)) = arrival.filter(|(early, _)| newest <= Some(early.known)) {
+            let head = early.head.clone();
+            let full = turns.run(self.full_at(&mut stored, &head, time));
+            self.withhold_during(full, &mut early, &mut withheld).await?;
+            early
+        } else {
+            let first = async {
+                let (mut position, time) = self.present_position().await?;
+                let head = position.head.clone();
+                let full = self.full_at(&mut stored, &head, time);
+                self.withhold_during(full, &mut position, &mut withheld).await?;
+                Ok::<_, BackupError>(position)
+            };
+            turns.run(first).await?
         };
-        let mut position = turns.run(first).await?;
         for manifest in withheld {
             self.check_source(&position.head, manifest.content.through()).await?;
             self.write_manifest(&manifest).await?;
@@ -174,6 +207,19 @@ impl Backups<'_> {
         }
         position.saved = self.saved_users(&stored).await;
         Ok((position, stored))
+    }
+
+    async fn withhold_during(
+        &self,
+        full: impl Future<Output = Result<Manifest, BackupError>>,
+        position: &mut FollowerPosition,
+        withheld: &mut Vec<Manifest>,
+    ) -> Result<(), BackupError> {
+        tokio::select! {
+            biased;
+            full = full => full.map(drop),
+            Err(error) = self.withhold(position, withheld) => Err(error),
+        }
     }
 
     /// Writes large segments without their manifests: a restore would take segments without their full backup for a gap.

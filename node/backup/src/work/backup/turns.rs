@@ -37,7 +37,7 @@ impl FullBackupTurns {
         self.free.available_permits() > 0
     }
 
-    pub(super) async fn run<T>(&self, backup: impl Future<Output = T>) -> T {
+    pub(in crate::work) async fn run<T>(&self, backup: impl Future<Output = T>) -> T {
         let (turn, mut backup) = (self.free.acquire().await, pin!(backup));
         let in_turn = tokio::time::timeout(self.turn_max, backup.as_mut()).await;
         drop(turn);

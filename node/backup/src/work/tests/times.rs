@@ -4,6 +4,7 @@ use super::*;
 use crate::LoginNeed;
 use crate::heartbeats::{HeartbeatWriter, SavedKeyspace};
 use crate::manifest::Mark;
+use crate::work::backup::FullBackupTurns;
 use futures::StreamExt;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -89,6 +90,52 @@ async fn a_follower_gives_the_times_that_it_has_seen_and_none_of_a_backlog() {
     }
     assert!(at(&storage, 1_500).await.is_err() && at(&storage, 2_000).await.is_err());
     assert_eq!((at(&storage, 2_500).await, at(&storage, 3_001).await), (Ok(6), Ok(6)));
+}
+
+#[tokio::test]
+async fn a_tenant_that_has_moved_in_is_restorable_from_when_its_follower_began_however_late_its_turn_comes() {
+    let (etcd, storage, time) = (Etcd::new(3), in_memory(""), AtomicU64::new(1_000));
+    let tenant = Tenant {
+        moves: [4].into(),
+        ..tenant_of("a-2")
+    };
+    let backups = Backups {
+        now: &|| time.load(Ordering::Relaxed),
+        tenant: Some(&tenant),
+        ..backups(&etcd, &storage)
+    };
+    let rhythm = Rhythm {
+        segment: Duration::from_millis(1),
+        full_seconds: u64::MAX,
+    };
+    let (turns, others) = (FullBackupTurns::default(), tokio::sync::Semaphore::new(0));
+    let until = async |holds: &dyn Fn(&History) -> bool| {
+        while !holds(&etcd.0.lock()) {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    let steps = async {
+        until(&|history| history.idle_polls.iter().any(|polls| *polls > 0)).await;
+        time.store(1_004, Ordering::Relaxed);
+        etcd.change(|history| history.put("five", 0));
+        until(&|history| history.sent == 5).await;
+        time.store(1_008, Ordering::Relaxed);
+        others.close();
+        while storage.manifests("orders").await.unwrap().len() < 2 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    let (mut position, pruned) = (None, tokio::sync::Notify::new());
+    let follow = async {
+        let busy = futures::future::join_all([(); 4].map(|()| turns.run(others.acquire())));
+        let follow = backups.follow(&mut position, &turns, rhythm, &|_| {}, &|_| {}, &pruned);
+        futures::join!(busy, follow).1
+    };
+    tokio::select! {
+        ended = follow => panic!("{ended:?}"),
+        () = steps => {}
+    }
+    assert_eq!((at(&storage, 1_001).await, at(&storage, 1_004).await), (Ok(4), Ok(5)));
 }
 
 #[tokio::test]
