@@ -8,7 +8,7 @@ mod duties;
 mod standby;
 mod state;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -71,6 +71,8 @@ struct Agent<'a> {
     loads: Semaphore,
     readers: Semaphore,
     switches: Semaphore,
+    /// When a tenant was last saved and closed.
+    handed_over_at: Cell<Instant>,
     /// Of the last round.
     assignments: RefCell<Vec<Assignment>>,
     has_assigned: Notify,
@@ -96,6 +98,7 @@ pub async fn run(request: &AgentRequest, endpoints: &Endpoints, frontend: &dyn F
             loads: Semaphore::new(CONCURRENT_LOADS_MAX),
             readers: Semaphore::new(READERS_MAX),
             switches: Semaphore::new(SWITCHES_MAX),
+            handed_over_at: Cell::new(Instant::now()),
             assignments: RefCell::default(),
             has_assigned: Notify::new(),
             has_news: Notify::new(),

@@ -1,5 +1,7 @@
 //! Carries out the duty of one keyspace.
 
+use std::cell::Cell;
+use std::pin::pin;
 use std::time::Duration;
 
 use althing_admin::DEFAULT_KEYSPACE;
@@ -9,7 +11,7 @@ use althing_admin::tenants::state_id;
 use althing_backup::homes::{self, HomeDuty, NewestBackups};
 use althing_backup::target::admin::AdminTarget;
 use althing_backup::{Revision, Target};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{info, warn};
 
 use super::state::{Assignment, DutyOutcome};
@@ -18,7 +20,7 @@ use crate::backup::{now, save_and_close};
 use crate::error::{FailureKind, TransferError};
 use crate::stages::swap_unsaved;
 
-/// For how long a tenant that was promoted by force is frozen at most, while its last changes are saved.
+/// If no tenant is saved for so long, those that were promoted by force close unsaved.
 const FORCED_SAVE_TIMEOUT: Duration = Duration::from_secs(60);
 /// For how long keys with unsaved writes are kept: the default grace period of a deletion.
 const UNSAVED_KEPT_SECONDS: u64 = 7 * 86_400;
@@ -160,26 +162,71 @@ impl Agent<'_> {
         let (tenant, place) = (&assignment.tenant, (&self.request.location, self.storage));
         let endpoints = self.endpoints.of_keyspace(&tenant.name);
         let save = async || {
-            let _turn = self.readers.acquire().await;
-            Box::pin(save_and_close(place, &endpoints, self.frontend, tenant, generation)).await
+            Box::pin(save_and_close(place, &endpoints, self.frontend, tenant, generation)).await?;
+            self.handed_over_at.set(Instant::now());
+            Ok::<_, TransferError>(())
         };
-        // Its new home would lack each further write.
+        let round = self.request.round;
+        // Its new home would lack each further write, and a freeze expires.
         let freeze = async || drop(self.closure(assignment, generation, ClosureStep::Freeze).await);
         let insist = async {
-            freeze().await;
-            while let Err(error) = save().await {
-                warn!("keyspace {}: {error}", tenant.name);
+            loop {
                 freeze().await;
-                sleep(self.request.round).await;
+                let mut next_turn = pin!(self.readers.acquire());
+                let turn = loop {
+                    match timeout(round, &mut next_turn).await {
+                        Ok(turn) => break turn,
+                        Err(_) => freeze().await,
+                    }
+                };
+                let Err(error) = save().await else { break };
+                warn!("keyspace {}: {error}", tenant.name);
+                drop(turn);
+                freeze().await;
+                sleep(round).await;
             }
         };
         if !is_forced {
+            let _turn = self.readers.acquire().await;
             save().await?;
-        } else if timeout(FORCED_SAVE_TIMEOUT, insist).await.is_err() {
+        } else if unless_stalled(insist, &self.handed_over_at, FORCED_SAVE_TIMEOUT)
+            .await
+            .is_none()
+        {
             warn!("{} has another home, and its last changes are not saved", tenant.name);
             return self.closure(assignment, generation, ClosureStep::Force).await;
         }
         info!("{} is saved up to its last write, and closed", tenant.name);
         Ok(DutyOutcome::Changed)
+    }
+}
+
+/// Gives `work` up when a `limit` has passed since both its beginning and the time in `progress`.
+async fn unless_stalled<T>(work: impl Future<Output = T>, progress: &Cell<Instant>, limit: Duration) -> Option<T> {
+    let (mut work, mut since) = (pin!(work), Instant::now());
+    loop {
+        if let Ok(done) = timeout_at(since + limit, &mut work).await {
+            return Some(done);
+        }
+        since = Some(progress.get()).filter(|last| *last > since)?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_tenant_waits_for_its_turn_while_others_are_saved_and_no_longer() {
+        let (limit, progress) = (Duration::from_millis(20), Cell::new(Instant::now()));
+        let others = async || {
+            for _ in 0..20 {
+                progress.set(Instant::now());
+                sleep(limit / 4).await;
+            }
+        };
+        assert_eq!(unless_stalled(others(), &progress, limit).await, Some(()));
+        let hangs = async { futures::join!(others(), std::future::pending::<()>()) };
+        assert_eq!(unless_stalled(hangs, &progress, limit).await, None);
     }
 }
