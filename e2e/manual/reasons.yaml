@@ -148,6 +148,7 @@ sections:
       StartJob StopJob: Manage the Job of a backup or restore.
       AddFinalizer RemoveFinalizer: Delay deletion until cleanup is done.
       RevisionsSequenced ShardSplit ShardMerged ShardMoved ShardsChanged: An operation on shards has completed.
+      PromotionRequested: Another site has ordered a planned promotion, which waits for this cluster's consent.
       ForcedAway: A forced promotion has taken the tenant from this cluster. The event names the backups with its last writes.
       OperatorChanged TakeCluster: Another installation of the operator has taken over the cluster.
 

@@ -95,6 +95,12 @@ pub(crate) async fn forced_away(context: &Context, layout: &ShardLayout, note: S
     publish(context, &regarding, None, EventType::Warning, reason, reason, note).await;
 }
 
+/// Tells a home that another site waits for its consent.
+pub(crate) async fn promotion_requested(context: &Context, cluster: &RaftCluster, note: String) {
+    let (regarding, reason) = (cluster.object_ref(&()), "PromotionRequested");
+    publish(context, &regarding, None, EventType::Normal, reason, reason, note).await;
+}
+
 /// Reports changed conditions: worse ones as warnings, and Ready. The event names the object's version as related, so
 /// that each transition is an event of its own.
 pub(crate) async fn conditions<K>(context: &Context, object: &K, old: &[Condition], new: &[Condition])

@@ -107,7 +107,7 @@ pub fn status_of(error: &KeyspaceError) -> Status {
             // etcd has no such state, and so no text for it.
             OpError::Loading | OpError::NotLoading => (
                 Code::Unavailable,
-                "etcdserver: the keyspace is being loaded, try again when it is loaded",
+                "etcdserver: the keyspace is being loaded, or is the standby of another site; try again when it serves",
             ),
         },
         KeyspaceError::Access(error) => return access_refused(*error),

@@ -122,6 +122,9 @@ async fn reconcile_schedule(
         retry.map_or(next, |retry| next.min(began + retry))
     };
     let mut planned = plan_by(&schedule, &next_full, cluster, &runs, now);
+    if has_only_standbys {
+        planned = planned.of_standbys();
+    }
     if let Some(run) = partial {
         let why = last_trouble(run).unwrap_or_default();
         planned = planned.degraded(

@@ -6,6 +6,7 @@
 
 use althing_crds::{KeyspaceSummary, RaftCluster, RaftClusterStatus, RejectedImage, ServedMembers, Trial, names};
 use althing_plan::Reason;
+use althing_plan::backup::homes;
 use althing_plan::{Assessment, ConditionKind, ConditionState, ConditionStatus, status};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -176,6 +177,10 @@ pub(crate) async fn update(
         |condition: &&Condition| Reason::includes(&[Reason::StepFailed, Reason::NameTaken], &condition.reason);
     let told: Vec<Condition> = new.conditions.iter().filter(|one| !is_refusal(one)).cloned().collect();
     events::conditions(context, raw, &old.conditions, &told).await;
+    let [before, request] = [&old, &new].map(|status| status.location.as_ref()?.request.as_ref());
+    if let Some(request) = request.filter(|_| request != before && written.is_ok()) {
+        events::promotion_requested(context, raw, homes::request_note(raw, request)).await;
+    }
     match written {
         Ok(written) => Ok((written.resource_version() == raw.resource_version()).then_some(new)),
         Err(error) => Err(Error::kube(format!("update the status of {}", raw.name_any()))(error)),

@@ -533,7 +533,12 @@ impl<'a> LayoutTurn<'a> {
         let (Some(cluster), ObservedMap::Layout(map), true) =
             (&self.snapshot.cluster, &self.observed.layout, awaits_keys)
         else {
-            return Ok(PendingLoads::default());
+            let cluster = self.snapshot.cluster.as_ref().filter(|_| self.layout.deleting);
+            let (agents, keyspace) = (&self.context.agents, &self.raw.spec.keyspace);
+            return Ok(PendingLoads {
+                verdict: cluster.and_then(|cluster| agents.verdict(cluster, keyspace, &self.raw.metadata)),
+                ..PendingLoads::default()
+            });
         };
         let has_closed_keyspace = map.keyspaces.iter().any(|keyspace| keyspace.loading);
         let is_new = self.keyspace().is_none();

@@ -41,6 +41,7 @@ pub(super) async fn write(
         &Time(Timestamp::now()),
     );
     new.cluster = Some(raw.cluster_name().to_owned());
+    let mut forced_note = None;
     if let Some(turn) = turn {
         turn.binding().describe(&mut new);
         new.backup = turn.backup(&new, old.backup.as_ref().filter(|_| old.tenant_uid == new.tenant_uid));
@@ -56,11 +57,12 @@ pub(super) async fn write(
         new.standby_lag_seconds = lag.map(u64::cast_signed);
         let is_new_standby = old.standby_lag_seconds.is_none() && lag.is_some();
         let is_forced = is_new_standby && standby.as_ref().is_some_and(|standby| standby.was_forced);
-        if let Some(cluster) = turn.snapshot.cluster.as_ref().filter(|_| is_forced) {
-            events::forced_away(context, raw, homes::forced_note(cluster, &raw.spec.keyspace)).await;
+        let former_home = turn.snapshot.cluster.as_ref().filter(|_| is_forced);
+        forced_note = former_home.map(|cluster| homes::forced_note(cluster, &raw.spec.keyspace));
+        if standby.is_some() {
+            // Its home saves it, and its keys are in a load.
+            (new.backup, new.bytes, new.size) = (None, None, None);
         }
-        // Its home saves it.
-        new.backup.take_if(|_| standby.is_some());
     }
     let due = new.backup.as_ref().and_then(|backup| backup.due_at.as_ref());
     let due = due.map(|due| due.0.as_second());
@@ -80,6 +82,9 @@ pub(super) async fn write(
     if new != old {
         record.version = None;
         turn::write_status(context, raw, Unseen::Overwrite, &old, &new, |status| &status.conditions).await?;
+        if let Some(note) = forced_note {
+            events::forced_away(context, raw, note).await;
+        }
         for told in changes(&raw.spec.keyspace, &old, &new) {
             events::layout(context, raw, told.reason, &told.subject, told.note).await;
         }

@@ -245,11 +245,29 @@ async fn a_standby_is_closed_shows_its_lag_and_raises_no_alarm_unless_it_fails()
         [Some(1), None]
     );
 
+    let status = &harness.object("shardlayouts", "blue")["status"];
+    assert_eq!([&status["size"], &status["currentShards"]], [&Value::Null, &json!(1)]);
+
     // The agent has closed a tenant, and its report is from before that.
     agent.tell(&mut harness, names(&json!({"blue": "here"}))).await;
     assert_eq!(layout_reason(&mut harness, "blue").await, "HandingOver");
     assert_eq!(harness.names("raftrestores"), Vec::<String>::new());
     assert_eq!(harness.context.metrics.standbys.get("shop", "orders", "blue"), None);
+}
+
+#[tokio::test]
+async fn a_deleted_standby_frees_its_name_at_once_and_a_tenant_that_is_due_here_keeps_its_grace_period() {
+    let (mut harness, agent) = with_location(204).await;
+    let standings = json!({"default": "here", "blue": {"elsewhere": "a1"}, "amber": {"due": null}});
+    agent.tell(&mut harness, names(&standings)).await;
+    for name in ["blue", "amber"] {
+        let spec = json!({"keyspace": name, "deletionPolicy": "Delete", "deletionGraceSeconds": 600});
+        harness.declare(name, 0, spec);
+        layout_reason(&mut harness, name).await;
+        harness.delete("shardlayouts", name);
+        harness.reconcile_layout(name).await.unwrap();
+    }
+    assert_eq!(harness.group().rows.graces, [0, 600]);
 }
 
 #[tokio::test]
@@ -260,6 +278,7 @@ async fn a_home_shows_a_planned_order_and_its_agent_gets_the_same_as_text() {
         .tell(&mut harness, json!({"ageSeconds": 0, "request": order}))
         .await;
     assert_eq!(harness.status()["location"]["request"], order);
+    assert_eq!(super::layouts::events(&harness, "PromotionRequested"), 1);
     harness.edit("raftclusters", "orders", |cluster| {
         cluster["spec"]["backup"]["promotion"] = order
     });

@@ -85,7 +85,9 @@ fn order(cluster: &RaftCluster, named: &[String]) -> Result<(Promotion, Vec<Stri
 /// The layouts of the namespace that an order for these keyspaces concerns, each with its lag. Pure.
 fn standbys(layouts: &[ShardLayout], keyspaces: &[String]) -> Result<Vec<String>, String> {
     let is_standby = |layout: &&ShardLayout| {
-        let mut conditions = layout.status.iter().flat_map(|status| &status.conditions);
+        // A name that no home has gets no keyspace.
+        let created = layout.status.iter().filter(|status| status.current_shards > 0);
+        let mut conditions = created.flat_map(|status| &status.conditions);
         conditions.any(|one| one.type_ == "Ready" && one.reason == Reason::HomeElsewhere)
     };
     let is_meant = |layout: &&ShardLayout| keyspaces.is_empty() || keyspaces.contains(&layout.spec.keyspace);
@@ -112,7 +114,7 @@ fn standbys(layouts: &[ShardLayout], keyspaces: &[String]) -> Result<Vec<String>
     }
     let line = |(state, names): ((bool, Option<i64>), Vec<&str>)| {
         let state = match state {
-            (true, _) => "may stay closed, as their layouts say".to_owned(),
+            (true, _) => "may stay closed or lose keys, as their layouts say".to_owned(),
             (false, None) => "not loaded yet".to_owned(),
             (false, Some(lag)) => format!("at most {lag} s behind"),
         };
@@ -253,7 +255,7 @@ mod tests {
             let ready = json!({"type": "Ready", "status": "False", "reason": reason, "message": "", "lastTransitionTime": "2027-01-01T00:00:00Z"});
             let (spec, status) = (
                 json!({"clusterRef": {"name": "cp"}, "keyspace": name}),
-                json!({"conditions": [ready], "standbyLagSeconds": lag}),
+                json!({"conditions": [ready], "standbyLagSeconds": lag, "currentShards": u8::from(name != "typo")}),
             );
             serde_json::from_value(json!({"metadata": {}, "spec": spec, "status": status})).unwrap()
         };
@@ -261,17 +263,17 @@ mod tests {
             ("a", "HomeElsewhere", Some(30)),
             ("b", "HomeElsewhere", None),
             ("own", "AsDeclared", None),
+            ("typo", "HomeElsewhere", None),
         ]
         .map(layout);
         assert_eq!(
             standbys(&layouts, &[]).unwrap(),
             ["not loaded yet: b", "at most 30 s behind: a"]
         );
-        assert!(
-            standbys(&layouts, &["own".to_owned()])
-                .unwrap_err()
-                .contains("no standby of keyspace own")
-        );
+        for name in ["own", "typo"] {
+            let refusal = standbys(&layouts, &[name.to_owned()]).unwrap_err();
+            assert!(refusal.contains(&format!("no standby of keyspace {name}")), "{refusal}");
+        }
     }
 
     #[test]

@@ -123,6 +123,11 @@ impl NameVerdict {
         }
     }
 
+    /// Whether its tenant's home is at another site.
+    pub(crate) fn is_standby(&self) -> bool {
+        matches!(self.standing, NameStanding::Elsewhere(_))
+    }
+
     /// Why no restore or import may begin. Its order may have stayed in Git, so it counts only where the location has no tenant for it.
     #[must_use]
     pub fn order_obstacle(&self) -> Option<Obstacle> {
@@ -195,6 +200,21 @@ pub fn forced_note(cluster: &RaftCluster, keyspace: &str) -> String {
     format!(
         "keyspace {keyspace} was taken from here by force, and its home may lack the last writes; the backups with the history {} have them",
         id.unwrap_or_default()
+    )
+}
+
+/// What the owner of a home is told when another site has ordered a planned promotion.
+#[must_use]
+pub fn request_note(cluster: &RaftCluster, request: &Promotion) -> String {
+    let named = request.keyspaces.as_ref();
+    let tenants = named.map_or_else(
+        || "all tenants".to_owned(),
+        |named| named[..named.len().min(NAMES_MAX)].join(", "),
+    );
+    let consent = promote_command(cluster, " --consent");
+    format!(
+        "cluster {} asks for {tenants}, as status.location.request shows; {consent} hands them over",
+        request.to
     )
 }
 

@@ -9,6 +9,9 @@ pub mod run;
 pub mod schedule;
 pub mod tenant;
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
+
 use crate::{ConditionKind, ConditionState, ConditionStatus, Reason};
 
 /// The three conditions of backups, restores and schedules.
@@ -28,9 +31,6 @@ fn conditions(states: [(ConditionStatus, Reason, &str); 3]) -> Vec<ConditionStat
         })
         .collect()
 }
-
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use k8s_openapi::jiff::Timestamp;
 
 /// A time that a Job's program has reported, in seconds since 1970.
 #[must_use]

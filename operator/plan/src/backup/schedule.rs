@@ -117,6 +117,14 @@ impl SchedulePlan {
         self.degraded(Reason::StepRefused, message)
     }
 
+    /// The same plan for a cluster that has only standbys.
+    #[must_use]
+    pub fn of_standbys(self) -> Self {
+        let message = "the cluster has only standbys, which their homes save";
+        let conditions = conditions([(ConditionStatus::False, Reason::HomeElsewhere, message); 3]);
+        Self { conditions, ..self }
+    }
+
     /// The same plan, with conditions that ask for a person.
     #[must_use]
     pub fn degraded(self, reason: Reason, message: &str) -> Self {
@@ -272,7 +280,7 @@ fn hindrance(schedule: &Schedule, cluster: Option<ClusterSeen>) -> Option<Hindra
         Some(cluster) if cluster.deleting => is(Reason::ClusterDeleting, "the cluster is being deleted", false),
         Some(cluster) if !cluster.bootstrapped => is(
             Reason::NotBootstrapped,
-            "the cluster is not bootstrapped yet, is being restored, or has only standbys",
+            "the cluster is not bootstrapped yet, or is being restored",
             false,
         ),
         Some(cluster) if cluster.hibernating => is(

@@ -137,9 +137,14 @@ impl<'a> Binding<'a> {
     }
 
     /// Restricts a plan to the layout's own tenant.
-    pub(super) fn plan(&self, planned: LayoutPlan, now: Timestamp) -> (LayoutPlan, Option<TenantStep>) {
+    pub(super) fn plan(
+        &self,
+        planned: LayoutPlan,
+        is_standby: bool,
+        now: Timestamp,
+    ) -> (LayoutPlan, Option<TenantStep>) {
         if self.layout.metadata.deletion_timestamp.is_some() {
-            return self.deletion(planned);
+            return self.deletion(planned, is_standby);
         }
         let is_finalizer = |step: &LayoutStep| matches!(step, LayoutStep::AddFinalizer | LayoutStep::RemoveFinalizer);
         if planned.obstacle.is_some() {
@@ -241,16 +246,17 @@ impl<'a> Binding<'a> {
             .filter(|named| deletes && named.phase == TenantPhase::Deleted && named.uid == *own)
     }
 
-    fn deletion(&self, planned: LayoutPlan) -> (LayoutPlan, Option<TenantStep>) {
+    fn deletion(&self, planned: LayoutPlan, is_standby: bool) -> (LayoutPlan, Option<TenantStep>) {
         let spec = &self.layout.spec;
         let grace = spec
             .deletion_grace_seconds
             .map_or(DELETION_GRACE_SECONDS, i32::unsigned_abs);
         let release = |why| LayoutPlan::step(LayoutStep::RemoveFinalizer, why);
         let delete = |tenant: &TenantInfo| {
+            let is_copy = is_standby && tenant.phase == TenantPhase::Loading && tenant.closure.is_none();
             let step = TenantStep {
                 uid: tenant.uid.clone(),
-                grace_seconds: Some(grace.into()),
+                grace_seconds: Some(if is_copy { 0 } else { grace.into() }),
             };
             (release("the tenant is deleted, and its shards are closed"), Some(step))
         };
