@@ -156,6 +156,10 @@ pub struct KeyspaceReplacement {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 27), regex(pattern = r"^[0-9a-f]{16}-[0-9]{1,10}$"))]
     pub saved_tenant: Option<String>,
+    /// After so many days, a backup of all keyspaces to the same storage deletes saveAs. Not given: it is kept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 3650))]
+    pub keep_days: Option<i32>,
 }
 
 impl KeyspaceReplacement {
@@ -168,6 +172,7 @@ impl KeyspaceReplacement {
             state: None,
             force: false,
             saved_tenant: None,
+            keep_days: None,
         }
     }
 }

@@ -311,6 +311,13 @@ spec:
                       Also replaces a keyspace whose shards are lost. Writes that no backup has are
                       lost too.
                     type: boolean
+                  keepDays:
+                    description: "After so many days, a backup of all keyspaces to the same storage deletes saveAs. Not given: it is kept."
+                    format: int32
+                    maximum: 3650.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
                   saveAs:
                     description: |-
                       A new name in spec.storage for the backup of the replaced keys. As savedKeyspace of another restore, it undoes this one.

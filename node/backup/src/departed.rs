@@ -132,7 +132,7 @@ async fn expire(
 }
 
 /// Full backups go last: they say whose folder it is, so a later call finds what an interruption has left.
-async fn delete_all(storage: &Storage, mut backups: Vec<Manifest>) -> Result<(), BackupError> {
+pub(crate) async fn delete_all(storage: &Storage, mut backups: Vec<Manifest>) -> Result<(), BackupError> {
     backups.sort_by_key(|backup| (!backup.is_full(), backup.content.through()));
     for backup in backups.iter().rev() {
         storage.delete(&backup.folder()).await?;

@@ -12,6 +12,7 @@
 //! KEYSPACE@UID/...                                  the same for another tenant of the name
 //! _cluster/TIME-CLUSTER.json                        the keyspaces of a whole cluster from then on, with their layouts
 //! _heartbeats/CLUSTER-SCOPE/TIME-WRITER-ID.json     until when the newest backups were current
+//! _expiries/TIME-KEYSPACE.json                      when the keys that a rollback has replaced are deleted
 //! _homes/VERSION.json                               which cluster may serve each tenant
 //! ```
 //!
@@ -39,6 +40,7 @@ pub mod checksum;
 pub mod cluster_index;
 pub mod departed;
 mod error;
+pub mod expiries;
 pub mod format;
 #[doc(hidden)]
 pub mod fuzz;

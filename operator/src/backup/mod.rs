@@ -210,6 +210,10 @@ impl Run for RaftRestore {
         };
         let flags = [
             ("replace", &replace.map(|replace| replace.save_as.clone())),
+            (
+                "keep-days",
+                &replace.and_then(|replace| Some(replace.keep_days?.to_string())),
+            ),
             ("holder", &replace.and(self.uid())),
             ("state", &replace.and_then(|replace| replace.state.clone())),
             ("tenant", &tenant),

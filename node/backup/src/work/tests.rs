@@ -31,6 +31,7 @@ mod damaged_backups;
 mod departed_tenants;
 mod end_state;
 mod ended_leases;
+mod expiries;
 mod fleet;
 mod histories;
 mod homes;

@@ -10,12 +10,12 @@ use althing_admin::KeyspaceRequest;
 use althing_admin::tenants::{TenantInfo, TenantList, TenantPhase};
 use althing_admin::transfer::TransferReport;
 use althing_backup::cluster_index::{ClusterIndex, IndexedKeyspace};
-use althing_backup::departed;
 use althing_backup::heartbeats::SavedKeyspace;
 use althing_backup::homes::HomeRecords;
 use althing_backup::manifest::Mark;
 use althing_backup::source::Source;
 use althing_backup::target::admin::AdminTarget;
+use althing_backup::{departed, expiries};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tracing::{info, warn};
@@ -139,6 +139,9 @@ async fn write_index(
     );
     let warn = |error: &althing_backup::BackupError| warn!("the backups of a departed tenant are not deleted: {error}");
     index.departed = departed::sweep(storage, &run.request.writer, recorded, now(), &warn).await?;
+    if let Err(error) = expiries::sweep(storage, now()).await {
+        warn!("the keys that a rollback has replaced are not deleted: {error}");
+    }
     if let Some((written, old)) = &before
         && *old == index
         && !old.is_old(storage, *written, now()).await?

@@ -19,7 +19,7 @@ use althing_backup::target::stage::Stage;
 use althing_backup::work::Clients;
 use althing_backup::work::backup::Backups;
 use althing_backup::work::restore::RestoreOptions;
-use althing_backup::{BackupError, Revision};
+use althing_backup::{BackupError, Revision, expiries};
 use futures::{StreamExt, TryStreamExt, stream};
 use tracing::{info, warn};
 
@@ -51,6 +51,8 @@ pub struct RollbackOrder {
     pub state: Option<String>,
     /// Whether it goes on without shards that do not respond.
     pub force: bool,
+    /// For how long the saved keys are kept; `None`: until a person deletes them.
+    pub keep_days: Option<u16>,
 }
 
 pub(super) async fn roll_back(
@@ -161,6 +163,10 @@ pub(super) async fn roll_back(
     restored.revision = if let Some(tenant) = serving
         && let Some((source, _)) = connect(endpoints, tenant, rollback.force).await?
     {
+        if let Some(days) = rollback.keep_days {
+            let until = now() + u64::from(days) * 86_400;
+            expiries::record(run.storage, [save_as, WRITER, &tenant.uid], until).await?;
+        }
         swap.after_saving(&source, &list.cluster, tenant, save_as).await?
     } else {
         if serving.is_some() {

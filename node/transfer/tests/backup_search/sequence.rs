@@ -368,6 +368,7 @@ impl Sequence {
         };
         println!("  rolls back to {promise:?}");
         let order = RollbackOrder {
+            keep_days: None,
             save_as: format!("before-{}", self.new_number()),
             holder: None,
             state: None,

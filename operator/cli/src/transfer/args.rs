@@ -226,6 +226,9 @@ pub(crate) struct Restore {
     /// Roll back the keyspace in place: back up its present keys under this new name in the location, then replace them. Its users stay
     #[arg(long, value_name = "SAVE_AS", requires = "keyspace", conflicts_with_all = ["all_keyspaces", "prefix"])]
     pub(crate) replace: Option<String>,
+    /// With --replace: have a backup of all keyspaces delete the saved keys after so many days
+    #[arg(long, value_name = "DAYS", requires = "replace", value_parser = clap::value_parser!(u16).range(1..=3650))]
+    pub(crate) keep_days: Option<u16>,
     /// With --replace: who carries the order out. A repeated run of the same holder succeeds, and changes nothing
     #[arg(long, value_name = "ID", requires = "replace")]
     pub(crate) holder: Option<String>,

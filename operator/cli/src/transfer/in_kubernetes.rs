@@ -254,6 +254,7 @@ async fn restore(args: &Restore, kubernetes: &Kubernetes) -> Result<(), Error> {
             let mut replace = althing_crds::KeyspaceReplacement::new(keyspace, save_as);
             (replace.state, replace.force, replace.saved_tenant) =
                 (args.state.clone(), args.force, args.tenant.clone());
+            replace.keep_days = args.keep_days.map(i32::from);
             replace
         }),
         keyspace,

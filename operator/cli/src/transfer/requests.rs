@@ -220,6 +220,7 @@ impl Restore {
                 holder: self.holder.clone(),
                 state: self.state.clone(),
                 force: self.force,
+                keep_days: self.keep_days,
             }),
             None if self.skip_unsaved => RestoreScope::SavedKeyspaces,
             None if self.all_keyspaces => RestoreScope::Cluster,
