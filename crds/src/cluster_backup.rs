@@ -10,11 +10,9 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::names::DAYS_KEPT;
 use crate::raft_backup_schedule::day;
 use crate::{BackupCluster, BackupRetention, BackupStorage, JobPodTemplate, RaftBackupScheduleSpec, RestoreTest};
-
-/// So that extra full backups, as after an edit or a failure, do not shorten the restorable week.
-const DAYS_KEPT: i32 = 7;
 
 /// Where a cluster saves all its keyspaces, continuously.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -80,6 +78,14 @@ pub struct Promotion {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub id: Option<String>,
+}
+
+impl Promotion {
+    /// As a JSON merge patch, which leaves no field of an earlier order.
+    #[must_use]
+    pub fn merge_patch(&self) -> serde_json::Value {
+        serde_json::json!({"from": self.from, "to": self.to, "keyspaces": self.keyspaces, "force": self.force, "id": self.id})
+    }
 }
 
 /// What the location of `spec.backup` records.

@@ -4,7 +4,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::CustomResourceExt;
 use serde_json::Value;
 
-use crate::ShardLayout;
+use crate::{KeyspaceClaim, RaftClusterPool, ShardLayout};
 use crate::{KeyspaceMigration, RaftBackup, RaftBackupSchedule, RaftCluster, RaftRecovery, RaftRestore};
 
 /// A definition as a file of the chart.
@@ -48,6 +48,8 @@ pub fn definitions() -> Vec<CustomResourceDefinition> {
         RaftRestore::crd(),
         RaftRecovery::crd(),
         KeyspaceMigration::crd(),
+        RaftClusterPool::crd(),
+        KeyspaceClaim::crd(),
     ]
 }
 
@@ -62,7 +64,12 @@ fn file(definition: &CustomResourceDefinition) -> Result<CrdFile, GenerateError>
         name: name.clone(),
         source,
     })?;
-    for field in ["podTemplate", "restoreFrom/properties/podTemplate"] {
+    for field in [
+        "podTemplate",
+        "restoreFrom/properties/podTemplate",
+        "template/properties/podTemplate",
+        "template/properties/restoreFrom",
+    ] {
         let path = format!("/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/{field}/properties");
         if let Some(template) = json.pointer_mut(&path) {
             shorten_descriptions(template);

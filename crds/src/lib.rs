@@ -1,5 +1,6 @@
 //! The custom resources of Althing: `RaftCluster` (the members of a cluster), `ShardLayout` (one keyspace and its
-//! shards), `RaftBackup`, `RaftBackupSchedule`, `RaftRestore`, `RaftRecovery` and `KeyspaceMigration`, group `althing.dev/v1alpha1`.
+//! shards), `RaftBackup`, `RaftBackupSchedule`, `RaftRestore`, `RaftRecovery`, `KeyspaceMigration`, `RaftClusterPool` and `KeyspaceClaim`,
+//! group `althing.dev/v1alpha1`.
 //!
 //! Contract: the API server checks every value with the CEL rules of this crate. [`ValidatedCluster`] and
 //! [`ValidatedLayout`] run the same rules, so that a laptop without an API server refuses the same YAML with the same
@@ -14,6 +15,7 @@ mod cron_schedule;
 pub mod generate;
 mod job_pod_template;
 mod keyspace_access;
+mod keyspace_claim;
 mod keyspace_migration;
 mod last_valid;
 pub mod names;
@@ -25,6 +27,7 @@ mod quantity;
 mod raft_backup;
 mod raft_backup_schedule;
 mod raft_cluster;
+mod raft_cluster_pool;
 mod raft_recovery;
 mod raft_restore;
 mod restore_source;
@@ -44,6 +47,10 @@ pub use job_pod_template::JobPodTemplate;
 pub use keyspace_access::{
     HostingPlatform, KeyAccess, KeyspaceAuth, KeyspaceRole, KeyspaceUser, PrefixPermission, SecretDelivery,
 };
+pub use keyspace_claim::{
+    ClaimRef, ClaimRollbackStatus, KeyspaceClaim, KeyspaceClaimSpec, KeyspaceClaimStatus, PoolRef, RollbackPhase,
+    RollbackRecord,
+};
 pub use keyspace_migration::{
     EtcdMigrationSource, KeyspaceMigration, KeyspaceMigrationSpec, KeyspaceMigrationStatus, MigrationPhase,
     MigrationSwitch,
@@ -59,6 +66,10 @@ pub use raft_backup_schedule::{RaftBackupSchedule, RaftBackupScheduleSpec, RaftB
 pub use raft_cluster::{
     ImageOverride, IssuerRef, Limits, PullPolicy, RaftCluster, RaftClusterSpec, Retention, Storage, Telemetry, Tls,
     TlsMode, VolumeRetention,
+};
+pub use raft_cluster_pool::{
+    AllowedNamespaces, ClaimPin, PoolClusterStatus, PoolMoveStatus, PoolTenants, RaftClusterPool, RaftClusterPoolSpec,
+    RaftClusterPoolStatus,
 };
 pub use raft_recovery::{
     RaftRecovery, RaftRecoverySpec, RaftRecoveryStatus, RecoveryDecision, RecoveryPhase, ShardRecoveryDecision,

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use sha2::{Digest, Sha256};
+
 /// The API group of both kinds.
 pub const GROUP: &str = "althing.dev";
 /// The API version of both kinds.
@@ -120,6 +122,38 @@ pub const ANNOTATION_BACKUP_SERIES: &str = "althing.dev/backup-series";
 pub const ANNOTATION_NO_BACKUP_NEEDED: &str = "althing.dev/no-backup-needed";
 /// How the names of keyspaces begin that only show that a backup can be restored. They are deleted afterwards.
 pub const TEST_KEYSPACE: &str = "restore-test-";
+
+/// The days that a cluster's backups can restore by default. Extra full backups, as after an edit or a failure, do not shorten them.
+pub const DAYS_KEPT: i32 = 7;
+/// The label of a pool's clusters, and of the layouts and migrations that it creates, with its name.
+pub const LABEL_POOL: &str = "althing.dev/pool";
+/// The annotation on a pool's cluster with the hash of the template that it has.
+pub const ANNOTATION_POOL_TEMPLATE: &str = "althing.dev/pool-template";
+/// The annotation on a cluster that its pool has created, and so may delete.
+pub const ANNOTATION_CREATED_BY_POOL: &str = "althing.dev/created-by-pool";
+/// The annotation on a pool's cluster with the layout for which it was created.
+pub const ANNOTATION_DEDICATED_TO: &str = "althing.dev/dedicated-to";
+
+/// A short name for a text, the same in every release.
+#[must_use]
+pub fn digest(text: &str) -> String {
+    data_encoding::HEXLOWER.encode(&Sha256::digest(text)[..8])
+}
+
+/// The layout and the keyspace of a claim. No UID is part of it, so it is the same at each site.
+#[must_use]
+pub fn claim_layout(pool: &str, namespace: &str, claim: &str) -> String {
+    let digest = digest(&format!("{pool}/{namespace}/{claim}"));
+    let mut readable = format!("c-{namespace}-{claim}");
+    readable.truncate(readable.floor_char_boundary(MAX_NAME_LENGTH - digest.len() - 1));
+    format!("{readable}-{digest}")
+}
+
+/// The `RaftRestore` that rolls back the tenant of a claim's layout.
+#[must_use]
+pub fn claim_rollback(layout: &str) -> String {
+    format!("{layout}-rollback")
+}
 
 /// The keyspace in which a schedule tests its backups: always the same, so that a test that was cut short leaves nothing
 /// behind when the next one has ended.

@@ -210,6 +210,9 @@ pub struct ShardLayoutSpec {
     #[x_kube(validation = Rule::new("self.matches('^[0-9a-f]{16}-[0-9]{1,10}$')")
         .message("spec.tenantUID must be a UID that `althing tenants` lists, such as 5f0c1d2e3a4b6978-7"))]
     pub tenant_uid: Option<String>,
+    /// The KeyspaceClaim that it is bound to. The operator writes it, with the other fields that follow from the claim and its pool.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub claim_ref: Option<crate::ClaimRef>,
 }
 
 impl ShardLayout {
@@ -222,6 +225,13 @@ impl ShardLayout {
 }
 
 impl ShardLayoutSpec {
+    /// With the defaults of all other fields.
+    #[must_use]
+    pub fn new(cluster: &str, keyspace: &str) -> Self {
+        let spec = serde_json::json!({"clusterRef": {"name": cluster}, "keyspace": keyspace});
+        serde_json::from_value(spec).expect("invariant: no other field is required")
+    }
+
     /// The fewest and the most shards. They are equal if the number is fixed.
     #[must_use]
     pub fn shard_bounds(&self) -> (i32, i32) {

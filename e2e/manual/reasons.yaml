@@ -131,9 +131,19 @@ sections:
       SourceUnreachable: The target serves, but the source does not answer, and may still have the tenant.
       SourceUnwatched: The keys have arrived, but nothing watches the etcd for later writes.
       Moved: The tenant has left for another cluster, or was switching and is kept closed at its source. The message says what is missing.
+  - title: RaftClusterPool and KeyspaceClaim
+    names:
+      PoolNotFound: The claim's pool does not exist, or does not allow its namespace.
+      PoolFull: No cluster has room, and the pool may add none.
+      ClusterPending: The claim waits for a cluster that is starting, or does not answer.
+      QuotaRefused: The claim's quota is above the pool's maximum, its cluster has no room for it, or its namespace has too many tenants. A bound claim keeps its former one.
+      NamespaceDiffers: The claim's name belongs to an earlier namespace of the same name.
+      MoveBlocked: A tenant cannot leave its cluster, or a drained cluster stays. The message says why.
+      RollingOut RolloutStopped: The template goes through the clusters, or waits for one that has failed.
   - title: Steps and Events
     names:
-      RecordClusterId Bootstrap RecordBootstrapped AdoptCluster: Form a cluster, or adopt the one on retained volumes.
+      CreateCluster ApplyTemplate DeleteCluster MoveTenant: A pool manages its clusters, and moves a tenant between them.
+      RecordClusterId Bootstrap RecordBootstrapped AdoptCluster: Form a cluster, or adopt the one on retained volumes. A pool adopts one that has got its label.
       CreateVolume GrowVolume KeepVolume DeleteVolume: Manage a member's claim.
       StartMember StopMember KeepPod AbandonMember: Manage a member's pod.
       RecordTrial: Record the canary of a rollout.

@@ -11,7 +11,7 @@ items:
   spec:
     failurePolicy: Fail
     matchConditions:
-    - expression: "request.resource.resource == 'raftclusters' ? oldObject.?status.?tenants.orValue(0) > 0 : oldObject.metadata.name in ['raftclusters.althing.dev', 'shardlayouts.althing.dev']"
+    - expression: "request.resource.resource == 'raftclusters' ? oldObject.?status.?tenants.orValue(0) > 0 : oldObject.metadata.name in ['raftclusters.althing.dev', 'shardlayouts.althing.dev', 'keyspaceclaims.althing.dev']"
       name: holds-tenants
     - expression: "!has(oldObject.metadata.deletionTimestamp)"
       name: is-not-being-deleted

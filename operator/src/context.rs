@@ -18,6 +18,7 @@ use crate::cluster::memory::Memory;
 use crate::cluster::withdrawal::{KeyspaceSlice, WithdrawalNotes};
 use crate::layout::{Checked, DeclaredLayout, KeyspaceService, LayoutCache};
 use crate::metrics::{KeyspaceAvailability, Metrics};
+use crate::pool::PoolState;
 use crate::runtime::leader_election::LeaseObservation;
 use crate::runtime::watch_store::WatchStore;
 use crate::secret_watch::SecretWatch;
@@ -61,6 +62,7 @@ pub(crate) struct Context {
     pub(crate) recorded_orders: RecordedOrders,
     pub(crate) tenant_backups: TenantBackups,
     pub(crate) agents: AgentReports,
+    pub(crate) pools: PoolState,
     /// By `namespace/cluster`.
     notes: Mutex<BTreeMap<String, ClusterNotes>>,
 }
@@ -107,6 +109,7 @@ impl Context {
             recorded_orders: RecordedOrders::default(),
             tenant_backups: TenantBackups::default(),
             agents: AgentReports::default(),
+            pools: PoolState::default(),
             notes: Mutex::default(),
         }
     }

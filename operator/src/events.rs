@@ -2,7 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use althing_crds::{RaftCluster, ShardLayout};
+use althing_crds::{KeyspaceClaim, RaftCluster, RaftClusterPool, ShardLayout};
 use althing_plan::model::Step;
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -46,15 +46,15 @@ pub(crate) async fn refused(context: &Context, cluster: &RaftCluster, refusal: &
 }
 
 /// Reports that another installation of the operator owns the cluster from now on.
-pub(crate) async fn taken_over(context: &Context, cluster: &RaftCluster, before: Option<&str>, now: &str) {
+pub(crate) async fn taken_over(context: &Context, regarding: &ObjectReference, before: Option<&str>, now: &str) {
     let before = before.map_or_else(
         || "no annotation named the installation before".to_owned(),
         |before| format!("{before} did before"),
     );
-    let note = format!("the installation {now} of the operator looks after this cluster from now on; {before}");
+    let note = format!("the installation {now} of the operator looks after it from now on; {before}");
     publish(
         context,
-        &cluster.object_ref(&()),
+        regarding,
         None,
         EventType::Normal,
         "OperatorChanged",
@@ -99,6 +99,36 @@ pub(crate) async fn forced_away(context: &Context, layout: &ShardLayout, note: S
 pub(crate) async fn promotion_requested(context: &Context, cluster: &RaftCluster, note: String) {
     let (regarding, reason) = (cluster.object_ref(&()), "PromotionRequested");
     publish(context, &regarding, None, EventType::Normal, reason, reason, note).await;
+}
+
+/// Reports a step of a pool.
+pub(crate) async fn pool_step(context: &Context, pool: &RaftClusterPool, word: &str, note: String) {
+    publish(
+        context,
+        &pool.object_ref(&()),
+        None,
+        EventType::Normal,
+        word,
+        word,
+        note,
+    )
+    .await;
+}
+
+/// Tells a claim's owner that its etcd is not empty.
+pub(crate) async fn undeleted(context: &Context, claim: &KeyspaceClaim) {
+    let (regarding, reason) = (claim.object_ref(&()), "UndeleteTenant");
+    let note = "it gets the keys of the deleted claim of its name; for an empty etcd, choose another name";
+    publish(
+        context,
+        &regarding,
+        None,
+        EventType::Normal,
+        reason,
+        reason,
+        note.to_owned(),
+    )
+    .await;
 }
 
 /// Reports changed conditions: worse ones as warnings, and Ready. The event names the object's version as related, so

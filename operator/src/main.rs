@@ -26,6 +26,7 @@ mod layout;
 mod metrics;
 mod migration;
 mod ownership;
+mod pool;
 mod recovery;
 mod runtime;
 mod secret_watch;

@@ -3,6 +3,7 @@
 mod backups_due;
 mod keyspaces;
 mod migrations;
+mod pools;
 mod standbys;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +25,7 @@ use backups_due::BackupDueMetrics;
 pub(crate) use keyspaces::KeyspaceAvailability;
 use keyspaces::KeyspaceMetrics;
 use migrations::MigrationMetrics;
+use pools::PoolMetrics;
 use standbys::StandbyMetrics;
 
 /// Upper bounds in seconds: from a reconciliation without steps to one that waits for a commit.
@@ -119,6 +121,7 @@ pub(crate) struct Metrics {
     pub(crate) backups_due: BackupDueMetrics,
     pub(crate) migrations: MigrationMetrics,
     pub(crate) standbys: StandbyMetrics,
+    pub(crate) pools: PoolMetrics,
     conditions: Family<ConditionLabels, Gauge>,
     layout_conditions: Family<LayoutLabels, Gauge>,
     /// The series of each layout, by `namespace/layout`.
@@ -159,6 +162,7 @@ impl Metrics {
         let due_times = Family::<KeyspaceLabels, Gauge>::default();
         let standby_times = Family::<KeyspaceLabels, Gauge>::default();
         let metrics = Self {
+            pools: PoolMetrics::new(registry),
             standbys: StandbyMetrics::new(standby_times.clone()),
             migrations: MigrationMetrics::new(migration_bytes.clone(), migration_lag.clone()),
             backups_due: BackupDueMetrics::new(due_times.clone()),

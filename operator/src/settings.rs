@@ -149,6 +149,13 @@ impl Settings {
         if scopes.is_empty() { vec![None] } else { scopes }
     }
 
+    /// Whether a scope has this namespace.
+    pub(crate) fn watches(&self, namespace: &str) -> bool {
+        self.scopes()
+            .iter()
+            .any(|scope| scope.is_none_or(|scope| scope == namespace))
+    }
+
     /// The name of this installation: its Lease, as `namespace/name`. All replicas share it.
     pub(crate) fn installation(&self) -> String {
         format!("{}/{}", self.pod_namespace, self.lease_name)

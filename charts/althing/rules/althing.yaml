@@ -381,6 +381,26 @@ groups:
           description: "The condition Ready of the ShardLayout says why."
           runbook_url: RUNBOOKS/AlthingLayoutNotReady.md
           dashboard_url: "GRAFANA/d/althing-operator?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}"
+      - alert: AlthingPoolFull
+        expr: |
+          max by (namespace, pool) (althing_pool_vacancies) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "RaftClusterPool {{ $labels.namespace }}/{{ $labels.pool }} has no room for another claim"
+          description: "Its tenants serve on, but new claims get none. It may add no further cluster."
+          runbook_url: RUNBOOKS/AlthingPoolFull.md
+          dashboard_url: "GRAFANA/d/althing-overview?var-namespace={{ $labels.namespace }}"
+      - alert: AlthingClaimUnbound
+        expr: |
+          max by (namespace, claim) (althing_claim_unbound) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "KeyspaceClaim {{ $labels.namespace }}/{{ $labels.claim }} has had no tenant for 15 minutes"
+          description: "Its pods have no Secret. The condition Ready of the KeyspaceClaim says why."
+          runbook_url: RUNBOOKS/AlthingClaimUnbound.md
+          dashboard_url: GRAFANA/d/althing-overview
       - alert: AlthingCertificatesEnd
         expr: |
           max by (namespace, althing_cluster) (label_join(althing_cluster_condition{type="CertificatesValid",status="False"}, "althing_cluster", "", "name")) > 0

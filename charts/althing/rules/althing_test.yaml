@@ -583,6 +583,34 @@ tests:
               description: "Its backup has been overdue for half an hour. What has changed since its last saved state would be lost with the cluster."
               runbook_url: RUNBOOKS/AlthingBackupOverdue.md
               dashboard_url: GRAFANA/d/althing-keyspaces?var-namespace=n&var-cluster=d&var-keyspace=moved
+  - name: a pool that stays full and a claim that stays unbound are reported, and those that wait for a new cluster are not
+    interval: 1m
+    input_series:
+      - {series: 'althing_pool_vacancies{namespace="n",pool="full"}', values: '0x30'}
+      - {series: 'althing_pool_vacancies{namespace="n",pool="raised"}', values: '0x9 50x20'}
+      - {series: 'althing_claim_unbound{namespace="blue",claim="refused"}', values: '1x30'}
+      - {series: 'althing_claim_unbound{namespace="blue",claim="placed"}', values: '1x9 stale'}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: AlthingPoolFull, exp_alerts: []}
+      - {eval_time: 14m, alertname: AlthingClaimUnbound, exp_alerts: []}
+      - eval_time: 16m
+        alertname: AlthingPoolFull
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n, pool: full}
+            exp_annotations:
+              summary: "RaftClusterPool n/full has no room for another claim"
+              description: "Its tenants serve on, but new claims get none. It may add no further cluster."
+              runbook_url: RUNBOOKS/AlthingPoolFull.md
+              dashboard_url: GRAFANA/d/althing-overview?var-namespace=n
+      - eval_time: 16m
+        alertname: AlthingClaimUnbound
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: blue, claim: refused}
+            exp_annotations:
+              summary: "KeyspaceClaim blue/refused has had no tenant for 15 minutes"
+              description: "Its pods have no Secret. The condition Ready of the KeyspaceClaim says why."
+              runbook_url: RUNBOOKS/AlthingClaimUnbound.md
+              dashboard_url: GRAFANA/d/althing-overview
   - name: a standby that stops following is reported; one that follows, loads for ten minutes or is promoted is not
     interval: 1m
     input_series:

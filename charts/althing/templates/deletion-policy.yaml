@@ -24,7 +24,7 @@ spec:
       expression: >-
         request.resource.resource == 'raftclusters'
         ? oldObject.?status.?tenants.orValue(0) > 0
-        : oldObject.metadata.name in ['raftclusters.althing.dev', 'shardlayouts.althing.dev']
+        : oldObject.metadata.name in ['raftclusters.althing.dev', 'shardlayouts.althing.dev', 'keyspaceclaims.althing.dev']
     - name: is-not-being-deleted
       expression: "!has(oldObject.metadata.deletionTimestamp)"
     - name: has-no-consent

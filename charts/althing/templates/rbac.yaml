@@ -15,12 +15,21 @@
 - apiGroups: [cert-manager.io]
   resources: [certificates/status]
   verbs: [patch]
+- apiGroups: [""]
+  resources: [namespaces]
+  verbs: [get]
 - apiGroups: [althing.dev]
-  resources: [raftclusters]
+  resources: [keyspaceclaims]
+  verbs: [get, list, watch]
+- apiGroups: [althing.dev]
+  resources: [raftclusterpools]
   verbs: [get, list, patch, watch]
 - apiGroups: [althing.dev]
-  resources: [keyspacemigrations, shardlayouts]
-  verbs: [get, list, patch, watch]
+  resources: [keyspacemigrations, raftclusters]
+  verbs: [create, delete, get, list, patch, watch]
+- apiGroups: [althing.dev]
+  resources: [shardlayouts]
+  verbs: [create, delete, get, list, patch, update, watch]
 - apiGroups: [althing.dev]
   resources: [raftbackups, raftrestores]
   verbs: [create, delete, get, list, patch, watch]
@@ -31,7 +40,7 @@
   resources: [raftrecoveries]
   verbs: [get, list, watch]
 - apiGroups: [althing.dev]
-  resources: [keyspacemigrations/status, raftbackups/status, raftbackupschedules/status, raftclusters/status, raftrecoveries/status, raftrestores/status, shardlayouts/status]
+  resources: [keyspaceclaims/status, keyspacemigrations/status, raftclusterpools/status, raftbackups/status, raftbackupschedules/status, raftclusters/status, raftrecoveries/status, raftrestores/status, shardlayouts/status]
   verbs: [patch]
 - apiGroups: [batch]
   resources: [jobs]
@@ -154,6 +163,9 @@ rules:
   - apiGroups: [althing.dev]
     resources: [raftbackups, raftbackups/status, raftbackupschedules, raftbackupschedules/status, raftrestores, raftrestores/status]
     verbs: [get, list, watch]
+  - apiGroups: [althing.dev]
+    resources: [keyspaceclaims, keyspaceclaims/status, raftclusterpools, raftclusterpools/status]
+    verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -165,6 +177,6 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [althing.dev]
-    resources: [raftclusters, raftclusters/scale, raftrecoveries, shardlayouts, shardlayouts/scale, raftbackups, raftbackupschedules, raftrestores, keyspacemigrations]
+    resources: [raftclusters, raftclusters/scale, raftrecoveries, shardlayouts, shardlayouts/scale, raftbackups, raftbackupschedules, raftrestores, keyspacemigrations, keyspaceclaims, raftclusterpools]
     verbs: [create, delete, deletecollection, patch, update]
 {{- end }}

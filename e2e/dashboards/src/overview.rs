@@ -18,7 +18,7 @@ pub(super) fn dashboard() -> Dashboard {
             "althing_cluster_members_declared{ANY}",
             "No data: no operator reports a cluster in the chosen namespaces",
         ),
-        rows: vec![signals(), clusters(), tenants()],
+        rows: vec![signals(), clusters(), pools(), tenants()],
     }
 }
 
@@ -174,6 +174,50 @@ fn clusters() -> Row {
             .sized(24, 7),
         ],
     )
+}
+
+fn pools() -> Row {
+    const NONE: &str = "No RaftClusterPool in these namespaces";
+    const POOL: &str = "{{namespace}}/{{pool}}";
+    let panels = [
+        graph(
+            "Tenants of pools",
+            Unit::Count,
+            "Layouts in the clusters of each RaftClusterPool.",
+            &[("max by (namespace, pool) (althing_pool_tenants{ANY})", POOL)],
+        )
+        .if_empty(NONE),
+        graph(
+            "Vacancies",
+            Unit::Count,
+            "Further claims of the default quota that fit, with the clusters that the pool may add.",
+            &[("max by (namespace, pool) (althing_pool_vacancies{ANY})", POOL)],
+        )
+        .runbook("AlthingPoolFull")
+        .if_empty(NONE),
+        graph(
+            "Tenants to move",
+            Unit::Count,
+            "What drains and pins have yet to move. Blocked ones need a person.",
+            &[
+                ("max by (namespace, pool) (althing_pool_tenants_to_move{ANY})", POOL),
+                (
+                    "max by (namespace, pool) (althing_pool_moves_blocked{ANY})",
+                    "{{namespace}}/{{pool}}: blocked",
+                ),
+            ],
+        )
+        .if_empty(NONE),
+        graph(
+            "Unbound claims",
+            Unit::Count,
+            "KeyspaceClaims without a tenant, in all namespaces.",
+            &[("count(max by (namespace, claim) (althing_claim_unbound))", "claims")],
+        )
+        .runbook("AlthingClaimUnbound")
+        .if_empty("No claim is known to be unbound"),
+    ];
+    open("Pools", panels.map(|panel| panel.steps().sized(6, 7)).into())
 }
 
 fn tenants() -> Row {

@@ -35,6 +35,7 @@ mod l_way_out;
 mod m_charts;
 mod m_init_step;
 mod m_lost_data;
+mod m_pools;
 mod m_promotion;
 mod m_tutorials;
 mod m_whole_cluster;

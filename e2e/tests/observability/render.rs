@@ -49,9 +49,11 @@ fn the_chart_renders_its_objects_by_default() {
         ClusterRoleBinding -/sys:demo-operator
         ClusterRoleBinding -/sys:demo-operator-nodes
         ConfigMap sys/demo-operator-dashboards
+        CustomResourceDefinition -/keyspaceclaims.althing.dev
         CustomResourceDefinition -/keyspacemigrations.althing.dev
         CustomResourceDefinition -/raftbackups.althing.dev
         CustomResourceDefinition -/raftbackupschedules.althing.dev
+        CustomResourceDefinition -/raftclusterpools.althing.dev
         CustomResourceDefinition -/raftclusters.althing.dev
         CustomResourceDefinition -/raftrecoveries.althing.dev
         CustomResourceDefinition -/raftrestores.althing.dev

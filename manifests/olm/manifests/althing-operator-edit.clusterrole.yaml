@@ -22,6 +22,8 @@ rules:
   - raftbackupschedules
   - raftrestores
   - keyspacemigrations
+  - keyspaceclaims
+  - raftclusterpools
   verbs:
   - create
   - delete

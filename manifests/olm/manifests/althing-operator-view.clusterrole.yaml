@@ -41,3 +41,14 @@ rules:
   - get
   - list
   - watch
+- apiGroups:
+  - althing.dev
+  resources:
+  - keyspaceclaims
+  - keyspaceclaims/status
+  - raftclusterpools
+  - raftclusterpools/status
+  verbs:
+  - get
+  - list
+  - watch

@@ -14,6 +14,13 @@ spec:
   customresourcedefinitions:
     owned:
     - description: >-
+        An etcd from a RaftClusterPool, whose endpoint and client certificate arrive in
+        a Secret.
+      displayName: KeyspaceClaim
+      kind: KeyspaceClaim
+      name: keyspaceclaims.althing.dev
+      version: v1alpha1
+    - description: >-
         Moves the tenant of a ShardLayout in from etcd, or to another RaftCluster,
         while it serves.
       displayName: KeyspaceMigration
@@ -33,6 +40,13 @@ spec:
       displayName: RaftBackupSchedule
       kind: RaftBackupSchedule
       name: raftbackupschedules.althing.dev
+      version: v1alpha1
+    - description: >-
+        RaftClusters of one template, which host the tenants of KeyspaceClaims.
+        Deleting it deletes neither.
+      displayName: RaftClusterPool
+      kind: RaftClusterPool
+      name: raftclusterpools.althing.dev
       version: v1alpha1
     - description: "A replicated, etcd-compatible key-value cluster: its members, their version, volumes and placement."
       displayName: RaftCluster
@@ -59,6 +73,7 @@ spec:
   description: |
     Althing is a distributed key-value store with the etcd v3 API, and the operator that runs it.
 
+    * Let teams get an etcd by a `KeyspaceClaim`, from a `RaftClusterPool`.
     * Declare a cluster with a `RaftCluster`. The operator looks after pods, volumes, certificates and membership.
     * Declare its keyspaces and their shards with a `ShardLayout`.
     * Save them with a `RaftBackupSchedule`, and bring them back with a `RaftRestore`.
@@ -67,6 +82,12 @@ spec:
     spec:
       clusterPermissions:
       - rules:
+        - apiGroups:
+          - ""
+          resources:
+          - namespaces
+          verbs:
+          - get
         - apiGroups:
           - ""
           resources:
@@ -227,7 +248,15 @@ spec:
         - apiGroups:
           - althing.dev
           resources:
-          - raftclusters
+          - keyspaceclaims
+          verbs:
+          - get
+          - list
+          - watch
+        - apiGroups:
+          - althing.dev
+          resources:
+          - raftclusterpools
           verbs:
           - get
           - list
@@ -237,11 +266,25 @@ spec:
           - althing.dev
           resources:
           - keyspacemigrations
-          - shardlayouts
+          - raftclusters
           verbs:
+          - create
+          - delete
           - get
           - list
           - patch
+          - watch
+        - apiGroups:
+          - althing.dev
+          resources:
+          - shardlayouts
+          verbs:
+          - create
+          - delete
+          - get
+          - list
+          - patch
+          - update
           - watch
         - apiGroups:
           - althing.dev
@@ -277,7 +320,9 @@ spec:
         - apiGroups:
           - althing.dev
           resources:
+          - keyspaceclaims/status
           - keyspacemigrations/status
+          - raftclusterpools/status
           - raftbackups/status
           - raftbackupschedules/status
           - raftclusters/status

@@ -207,6 +207,64 @@ spec:
                     spec.autoCompaction needs either retention, such as 1h, or revisions, such as
                     100000
                   rule: has(self.retention) != has(self.revisions)
+              claimRef:
+                description: >-
+                  The KeyspaceClaim that it is bound to. The operator writes it, with the other
+                  fields that follow from the claim and its pool.
+                nullable: true
+                properties:
+                  graceSeconds:
+                    description: For how long the tenant is kept after releasedAt.
+                    format: int64
+                    type: integer
+                  name:
+                    description: The claim's name.
+                    type: string
+                  namespace:
+                    description: The claim's namespace.
+                    type: string
+                  namespaceUID:
+                    description: >-
+                      Only a claim in the namespace of this UID gets the tenant. Change it to give
+                      the tenant to a namespace that was created again.
+                    type: string
+                  pool:
+                    description: The claim's pool, in the layout's namespace.
+                    type: string
+                  releasedAt:
+                    description: When the claim was found deleted.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  rollback:
+                    description: The claim's last spec.rollbackTo.
+                    nullable: true
+                    properties:
+                      saveAs:
+                        description: The name under which the replaced keys are saved.
+                        type: string
+                      state:
+                        description: The layout's status.state when it was ordered; absent if it is ignored.
+                        nullable: true
+                        type: string
+                      time:
+                        description: The time that it asks for.
+                        type: string
+                    required:
+                    - saveAs
+                    - time
+                    type: object
+                  uid:
+                    description: The claim's UID.
+                    type: string
+                required:
+                - graceSeconds
+                - name
+                - namespace
+                - namespaceUID
+                - pool
+                - uid
+                type: object
               clusterRef:
                 description: The cluster, in the same namespace.
                 properties:

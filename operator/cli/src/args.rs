@@ -87,7 +87,7 @@ pub(crate) enum Command {
     },
     /// Explain what a cluster is doing or waiting for; with --since, also what has changed at its members
     Why {
-        /// The name of the cluster, or of one of its layouts [default: the only cluster]
+        /// The name of the cluster, of one of its layouts, of a claim or of a pool [default: the only cluster]
         name: Option<String>,
         #[cfg(feature = "kubernetes")]
         #[command(flatten)]

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use althing_crds::{RaftCluster, ShardLayout, names};
+use althing_crds::{KeyspaceClaim, RaftCluster, RaftClusterPool, ShardLayout, names};
 use k8s_openapi::api::core::v1::{Event, Pod, Secret, Service};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Api, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams};
@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 use crate::error::Error;
 use crate::manifest::{self, Object};
 use crate::show::cluster_of;
-use crate::view::shards;
 use crate::view::tenant::{self, TenantOrders};
+use crate::view::{pool, shards};
 
 /// The field manager of `althing apply` (server-side apply).
 const FIELD_MANAGER: &str = "althing";
@@ -67,6 +67,32 @@ impl Kubernetes {
 
     pub(crate) fn place(&self) -> &str {
         &self.place
+    }
+
+    /// The object of one kind that `NAME` or `KIND/NAME` means.
+    pub(crate) async fn named<K>(&self, reference: &str) -> Result<Option<K>, Error>
+    where
+        K: Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
+    {
+        let kind = K::kind(&()).to_lowercase();
+        let (named, name) = reference.split_once('/').unwrap_or((&kind, reference));
+        if named.to_lowercase().trim_end_matches('s') != kind {
+            return Ok(None);
+        }
+        let found = self.api::<K>().get_opt(name).await;
+        found.map_err(|error| self.failed(&format!("cannot read {kind}/{name}"), error))
+    }
+
+    /// `None` if neither has this name.
+    pub(crate) async fn why_pool_or_claim(&self, reference: &str) -> Result<Option<Vec<String>>, Error> {
+        if let Some(claim) = self.named::<KeyspaceClaim>(reference).await? {
+            return Ok(Some(pool::why_claim(&claim)));
+        }
+        Ok(self
+            .named::<RaftClusterPool>(reference)
+            .await?
+            .as_ref()
+            .map(pool::why_pool))
     }
 
     pub(crate) fn namespace(&self) -> &str {

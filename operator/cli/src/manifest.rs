@@ -32,10 +32,12 @@ pub(crate) const STOPS_ALL: &str = ": stops all members; their data stays; scale
 const API_VERSION: &str = "althing.dev/v1alpha1";
 const KINDS: [&str; 2] = ["RaftCluster", "ShardLayout"];
 /// Those that only the operator carries out.
-const OPERATOR_KINDS: [&str; 5] = [
+const OPERATOR_KINDS: [&str; 7] = [
+    "KeyspaceClaim",
     "KeyspaceMigration",
     "RaftBackup",
     "RaftBackupSchedule",
+    "RaftClusterPool",
     "RaftRecovery",
     "RaftRestore",
 ];

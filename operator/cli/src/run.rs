@@ -334,7 +334,10 @@ async fn in_kubernetes(context: Option<&str>, namespace: Option<&str>, command: 
                 }
             };
             let all = kubernetes.objects(false).await?;
-            let (cluster, layouts, tenant) = explained(&name, all, kubernetes.namespace(), kubernetes.place())?;
+            let (cluster, layouts, tenant) = match explained(&name, all, kubernetes.namespace(), kubernetes.place()) {
+                Ok(found) => found,
+                Err(unknown) => return print_lines(&kubernetes.why_pool_or_claim(&name).await?.ok_or(unknown)?),
+            };
             let lines = kubernetes.why(&cluster, &layouts, tenant.as_ref()).await?;
             if let Some(since) = unusual.since {
                 return maintenance::explain(since, &unusual, &kubernetes, &cluster, lines).await;

@@ -3,14 +3,15 @@
 use std::path::Path;
 
 use althing_crds::{
-    KeyspaceMigration, RaftBackup, RaftBackupSchedule, RaftCluster, RaftRecovery, RaftRestore, ShardLayout,
-    ValidatedCluster, ValidatedLayout,
+    KeyspaceClaim, KeyspaceMigration, RaftBackup, RaftBackupSchedule, RaftCluster, RaftClusterPool, RaftRecovery,
+    RaftRestore, ShardLayout, ValidatedCluster, ValidatedLayout,
 };
 use serde_json::{Value, from_value};
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../manifests/samples");
 /// Samples with objects that only the operator knows.
-const KUBERNETES_ONLY: [&str; 5] = [
+const KUBERNETES_ONLY: [&str; 6] = [
+    "pool.yaml",
     "backup-schedule.yaml",
     "backup.yaml",
     "migration.yaml",
@@ -74,6 +75,8 @@ fn samples_of_backups_migrations_and_recoveries_pass_the_rules() {
                     let schedule: RaftBackupSchedule = from_value(document).unwrap();
                     schedule.validate_cel().unwrap();
                 }
+                "RaftClusterPool" => from_value::<RaftClusterPool>(document).unwrap().validate_cel().unwrap(),
+                "KeyspaceClaim" => from_value::<KeyspaceClaim>(document).unwrap().validate_cel().unwrap(),
                 "RaftRestore" => from_value::<RaftRestore>(document).unwrap().validate_cel().unwrap(),
                 "KeyspaceMigration" => from_value::<KeyspaceMigration>(document)
                     .unwrap()

@@ -6,7 +6,7 @@
 //! volume of a member of the configuration. A member that runs with its data stays until others have them. Its
 //! [`cluster::advice`] loses no last copy. [`assess`] computes conditions from the same inputs, and [`explain`] sentences.
 //! [`layout`] does the same for a `ShardLayout`,
-//! [`backup`] for backups and restores, [`recovery`] for a quorum that is lost for good, and [`certificates`] decides
+//! [`backup`] for backups and restores, [`pool`] for pools and claims, [`recovery`] for a quorum that is lost for good, and [`certificates`] decides
 //! about keys and authorities.
 //!
 //! Not here: how steps are executed (the operator's pods, the command line's processes), clocks, clients.
@@ -17,6 +17,7 @@ pub mod cluster;
 pub mod layout;
 pub mod migration;
 pub mod model;
+pub mod pool;
 mod reason;
 pub mod recovery;
 pub mod status;

@@ -21,6 +21,11 @@ macro_rules! reasons {
                     Self::Step(word) => word,
                 }
             }
+
+            /// The one with this word, unless that is a step's.
+            pub(crate) fn of_word(word: &str) -> Option<Self> {
+                [$(Self::$name,)+].into_iter().find(|reason| reason.word() == word)
+            }
         }
     };
 }
@@ -53,6 +58,8 @@ reasons! {
     // Migrations
     LayoutNotFound, NoCommonCA, AwaitingSwitch, SourceInUse, LaterWrites, Moved, AnotherMigration, SourceUnwatched,
     SourceUnreachable,
+    // Pools and claims
+    PoolNotFound, PoolFull, ClusterPending, QuotaRefused, NamespaceDiffers, MoveBlocked, RollingOut, RolloutStopped,
 }
 
 impl Reason {

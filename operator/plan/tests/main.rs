@@ -9,6 +9,7 @@ mod days;
 mod flows;
 mod large_clusters;
 mod layouts;
+mod pools;
 mod replacements;
 mod simulate;
 mod trials;

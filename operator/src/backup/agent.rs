@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use althing_admin::homes::{HomeReport, NameStanding};
+use althing_crds::names::digest;
 use althing_crds::{ClusterBackup, RaftCluster, names};
 use althing_plan::backup::homes::{self, LocationPlan, NameReport, NameVerdict, location};
 use althing_plan::layout::Obstacle;
@@ -21,7 +22,6 @@ use super::initial;
 use super::job::{self, Details};
 use super::observe::{AgentAnswer, ask_agent};
 use crate::cluster::apply::{exactly, namespace_of};
-use crate::cluster::member_sets::digest;
 use crate::context::Context;
 use crate::error::{Error, is_not_found};
 

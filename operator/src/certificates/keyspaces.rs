@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use althing_crds::names;
+use althing_crds::names::digest;
 use althing_plan::layout::ownership::{LayoutClaim, owners};
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Secret;
@@ -17,7 +18,6 @@ use super::inspect::{Pair, Signed, bundle, overlooked, signed, to_pem};
 use super::secrets::{ClientFiles, KeyspaceFiles, entry};
 use super::{Files, Source, issue, now, provided};
 use crate::cluster::apply::namespace;
-use crate::cluster::member_sets::digest;
 use crate::cluster::outcome::Outcome;
 use crate::context::Context;
 use crate::error::Error;

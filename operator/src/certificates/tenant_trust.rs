@@ -1,11 +1,11 @@
 //! By which CAs the clients of tenants know the members of a cluster. Pure.
 
+use althing_crds::names::digest;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 
 use super::inspect::{Bundle, to_pem};
 use super::secrets;
-use crate::cluster::member_sets::digest;
 
 /// The annotation of a tenant's Secret with the digest of the trust root, if the Secret has had that root from its first day.
 pub(super) const ANNOTATION_FIRST_ROOT: &str = "althing.dev/first-trust-root";

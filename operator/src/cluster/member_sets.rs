@@ -4,6 +4,7 @@
 //! The cluster's reconciliation labels the pods, before any step that stops one. A layout's points its Service at a label only when
 //! the pods have it, and a label stays while a Service selects it.
 
+use althing_crds::names::digest;
 use std::collections::{BTreeMap, BTreeSet};
 
 use althing_crds::{KeyspaceSummary, names};
@@ -19,12 +20,6 @@ pub(crate) const LABEL_VALUE: &str = "true";
 /// Some members of a cluster, and at least one.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct MemberSet(BTreeSet<Ordinal>);
-
-/// A short name for a text, the same in every release.
-pub(crate) fn digest(text: &str) -> String {
-    let digest = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
-    data_encoding::HEXLOWER.encode(&digest.as_ref()[..8])
-}
 
 impl MemberSet {
     /// The voters of a keyspace's shards; `None` while none is known.

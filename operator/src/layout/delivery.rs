@@ -1,14 +1,14 @@
-//! Copies a keyspace's endpoint and client certificate into the Secrets of `spec.deliverTo`. The operator creates none of them: a
-//! namespace consents by a Secret with an annotation that names the layout. That holds for the first tenant that is delivered there.
+//! Copies a keyspace's endpoint and client certificate into the Secrets of `spec.deliverTo`. A namespace consents by a Secret with an
+//! annotation that names the layout. That holds for the first tenant that is delivered there. Only for a claim, the operator creates it.
 
 use std::collections::BTreeMap;
 
 use althing_admin::KeyspaceStatus;
-use althing_crds::{SecretDelivery, names};
+use althing_crds::{ClaimRef, KeyspaceClaim, SecretDelivery, names};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::{Patch, PatchParams};
-use kube::{Api, ResourceExt};
+use kube::api::{ObjectMeta, Patch, PatchParams, PostParams};
+use kube::{Api, Resource, ResourceExt};
 use serde_json::{Value, json};
 
 use crate::certificates;
@@ -44,6 +44,53 @@ pub(super) async fn has_received(
             None => bound.is_some_and(|bound| bound == tenant),
         }
     }))
+}
+
+/// Creates the Secret of a layout's claim, unless it is there. Only the claim of the recorded UID gets it: anybody who creates the
+/// namespace again could write the annotation. The inner error is as for [`deliver`].
+pub(super) async fn provide(
+    context: &Context,
+    (from, bound): (&str, &ClaimRef),
+    to: &SecretDelivery,
+    entries: &BTreeMap<String, ByteString>,
+) -> Result<Result<(), String>, Error> {
+    let (namespace, name) = (&bound.namespace, &to.secret_name);
+    let claims: Api<KeyspaceClaim> = Api::namespaced(context.client.clone(), namespace);
+    let claim = claims.get_metadata_opt(&bound.name).await;
+    let claim = claim.map_err(Error::kube(format!("read KeyspaceClaim {namespace}/{}", bound.name)))?;
+    let is_bound = |meta: &ObjectMeta| meta.uid.as_ref() == Some(&bound.uid) && meta.deletion_timestamp.is_none();
+    let Some(claim) = claim.filter(|claim| is_bound(&claim.metadata)) else {
+        return Ok(Err(format!(
+            "KeyspaceClaim {namespace}/{} is gone, or is another one",
+            bound.name
+        )));
+    };
+    let secrets: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
+    let failed = || Error::kube(format!("create Secret {namespace}/{name}"));
+    if let Some(found) = secrets.get_metadata_opt(name).await.map_err(failed())? {
+        let consents = found
+            .annotations()
+            .get(names::ANNOTATION_ACCEPT_FROM)
+            .is_some_and(|layout| layout == from);
+        return Ok(consents.then_some(()).ok_or_else(|| {
+            format!("namespace {namespace} has another Secret {name}; delete that, or choose another spec.secretName in the claim")
+        }));
+    }
+    let secret = Secret {
+        metadata: ObjectMeta {
+            name: Some(name.clone()),
+            annotations: Some([(names::ANNOTATION_ACCEPT_FROM.to_owned(), from.to_owned())].into()),
+            owner_references: Some(claim.owner_ref(&()).into_iter().collect()),
+            ..ObjectMeta::default()
+        },
+        data: Some(entries.clone()),
+        ..Secret::default()
+    };
+    secrets
+        .create(&PostParams::default(), &secret)
+        .await
+        .map_err(failed())?;
+    Ok(Ok(()))
 }
 
 /// `from` is the layout, as `namespace/name`. The inner error says what a person has to do.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use althing_admin::KeyspaceState;
+use althing_crds::names::digest;
 use althing_crds::{CertificateSource, KeyspaceAuth, names};
 use althing_plan::Reason;
 use althing_plan::layout::Obstacle;
@@ -12,7 +13,6 @@ use super::users::{self, KeyspaceUsers};
 use super::{LayoutTurn, delivery, endpoint};
 use crate::certificates::{self, Grantee, KeyspaceCredentials};
 use crate::cluster::apply::namespace_of;
-use crate::cluster::member_sets::digest;
 use crate::error::Error;
 use crate::runtime::health::RARELY;
 
@@ -243,8 +243,12 @@ impl LayoutTurn<'_> {
 
     /// One Secret that is refused does not keep the others from theirs.
     async fn deliver(&self, record: &mut LayoutRecord, credentials: &KeyspaceCredentials) -> Option<Obstacle> {
-        let targets = &self.raw.spec.deliver_to;
-        let inputs = format!("{} {targets:?}", credentials.version);
+        let (targets, claim) = (&self.raw.spec.deliver_to, self.raw.spec.claim_ref.as_ref());
+        let inputs = format!(
+            "{} {targets:?} {:?}",
+            credentials.version,
+            claim.map(|claim| &claim.uid)
+        );
         if record
             .delivered
             .as_ref()
@@ -262,7 +266,16 @@ impl LayoutTurn<'_> {
             let outcome = match entries {
                 Some(entries) => {
                     let entries = entries.into_iter().flatten().collect();
-                    delivery::deliver(self.context, &from, self.binding().uid(), target, &entries).await
+                    let provided = match claim.filter(|claim| claim.namespace == target.namespace) {
+                        Some(claim) => delivery::provide(self.context, (&from, claim), target, &entries).await,
+                        None => Ok(Ok(())),
+                    };
+                    match provided {
+                        Ok(Ok(())) => {
+                            delivery::deliver(self.context, &from, self.binding().uid(), target, &entries).await
+                        }
+                        refused => refused,
+                    }
                 }
                 None => Ok(Err(format!(
                     "a platform in spec.deliverTo needs TLS, and spec.tls.mode of RaftCluster {} is Disabled",

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use althing_crds::names::digest;
 use althing_crds::{ValidatedCluster, names};
 use althing_plan::Reason;
 use althing_plan::layout::Obstacle;
@@ -18,7 +19,7 @@ use super::{DeclaredLayout, LayoutTurn};
 use crate::assigned_ports::PortHistory;
 use crate::cluster::apply::{exactly, namespace_of};
 use crate::cluster::build;
-use crate::cluster::member_sets::{LABEL_VALUE, MemberSet, digest};
+use crate::cluster::member_sets::{LABEL_VALUE, MemberSet};
 use crate::context::{Context, FIELD_MANAGER};
 use crate::error::{Error, is_not_found};
 use crate::ownership::owner;

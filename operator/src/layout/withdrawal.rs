@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use althing_crds::names::digest;
 use althing_crds::{DeletionPolicy, ShardLayout, names};
 use althing_plan::Reason;
 use althing_plan::layout::ownership::taken;
@@ -10,7 +11,6 @@ use kube::ResourceExt;
 use serde_json::json;
 
 use super::{LayoutRecord, LayoutTurn, act};
-use crate::cluster::member_sets::digest;
 use crate::error::Error;
 use crate::finalizer::set_finalizer;
 

@@ -1,5 +1,6 @@
 //! Builds the Job that runs `althing migrate`. Pure.
 
+use althing_crds::names::digest;
 use althing_crds::{EtcdMigrationSource, KeyspaceMigration, RaftCluster, TlsMode, names};
 use althing_plan::backup::run::Work;
 use k8s_openapi::api::batch::v1::Job;
@@ -11,7 +12,6 @@ use crate::backup::job::{
     secret_volume, variables,
 };
 use crate::cluster::apply::namespace_of;
-use crate::cluster::member_sets::digest;
 use crate::settings::Settings;
 
 /// The annotation with the id of its order.

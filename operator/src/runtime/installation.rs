@@ -11,14 +11,17 @@
 //! An operator without the right to read the other Lease (it has rights in some namespaces only) respects the
 //! annotation until a person removes it.
 
+use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
-use althing_crds::{RaftCluster, names};
+use althing_crds::{RaftCluster, RaftClusterPool, names};
+use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
-use kube::{Api, ResourceExt};
+use kube::{Api, Resource, ResourceExt};
+use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::cluster::apply::namespace_of;
@@ -88,9 +91,30 @@ pub(crate) fn is_anothers(context: &Context, cluster: &impl ResourceExt) -> bool
     holder(cluster).is_some_and(|holder| holder != context.settings.installation())
 }
 
-/// Returns the cluster if this installation may change it, as it is after the annotation was written; `None` if another
+/// A kind of which each object belongs to one installation.
+pub(crate) trait OwnedKind:
+    Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned
+{
+    /// Whether an operator has acted on it.
+    fn has_begun(&self) -> bool;
+}
+
+impl OwnedKind for RaftCluster {
+    fn has_begun(&self) -> bool {
+        self.status.as_ref().is_some_and(|status| status.cluster_id.is_some())
+    }
+}
+
+/// Its claims go with it.
+impl OwnedKind for RaftClusterPool {
+    fn has_begun(&self) -> bool {
+        self.status.is_some()
+    }
+}
+
+/// Returns the cluster or pool if this installation may change it, as it is after the annotation was written; `None` if another
 /// installation owns it.
-pub(crate) async fn hold(context: &Context, cluster: RaftCluster) -> Result<Option<RaftCluster>, Error> {
+pub(crate) async fn hold<K: OwnedKind>(context: &Context, cluster: K) -> Result<Option<K>, Error> {
     let me = context.settings.installation();
     let held_by = holder(&cluster).map(str::to_owned);
     let seen = match &held_by {
@@ -112,9 +136,8 @@ pub(crate) async fn hold(context: &Context, cluster: RaftCluster) -> Result<Opti
         }
         OwnershipStep::Take => {
             let taken = take(context, &cluster, &me).await?;
-            // A new cluster has had no other operator.
-            if taken.status.as_ref().is_some_and(|status| status.cluster_id.is_some()) {
-                events::taken_over(context, &taken, held_by.as_deref(), &me).await;
+            if taken.has_begun() {
+                events::taken_over(context, &taken.object_ref(&()), held_by.as_deref(), &me).await;
             }
             Ok(Some(taken))
         }
@@ -165,10 +188,10 @@ async fn is_gone(context: &Context, namespace: &str, pod: &str) -> bool {
 
 /// Writes this installation's name, if the cluster has not changed since it was read. If two installations write at
 /// once, one fails.
-async fn take(context: &Context, cluster: &RaftCluster, me: &str) -> Result<RaftCluster, Error> {
+async fn take<K: OwnedKind>(context: &Context, cluster: &K, me: &str) -> Result<K, Error> {
     let name = cluster.name_any();
     let namespace = namespace_of(cluster);
-    let clusters: Api<RaftCluster> = Api::namespaced(context.client.clone(), &namespace);
+    let clusters: Api<K> = Api::namespaced(context.client.clone(), &namespace);
     let patch = json!({"metadata": {
         "resourceVersion": cluster.resource_version(),
         "annotations": {names::ANNOTATION_OPERATOR: me},
@@ -176,7 +199,7 @@ async fn take(context: &Context, cluster: &RaftCluster, me: &str) -> Result<Raft
     clusters
         .patch(&name, &PatchParams::default(), &Patch::Merge(patch))
         .await
-        .map_err(Error::kube(format!("take RaftCluster {name} on")))
+        .map_err(Error::kube(format!("take {} {name} on", K::kind(&()))))
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ pub(crate) struct Rule {
 
 /// Rights in the namespaces that are watched. All that the operator may adopt has `delete`: the admission plugin
 /// OwnerReferencesPermissionEnforcement, as on OpenShift, demands it for a change of owners.
-pub(crate) const RULES: [Rule; 17] = [
+pub(crate) const RULES: [Rule; 20] = [
     // Read by name before they are applied (create, patch), because another application may have the name; watched for
     // changes.
     Rule {
@@ -44,17 +44,33 @@ pub(crate) const RULES: [Rule; 17] = [
         resources: &["certificates/status"],
         verbs: &["patch"],
     },
-    // Patched for annotations: the installation of the operator that owns the cluster, and the sizes of enlarged volumes.
+    // The UID and the labels of a claim's namespace.
     Rule {
-        group: "althing.dev",
-        resources: &["raftclusters"],
-        verbs: &["get", "list", "patch", "watch"],
+        group: "",
+        resources: &["namespaces"],
+        verbs: &["get"],
     },
     Rule {
         group: "althing.dev",
-        resources: &["keyspacemigrations", "shardlayouts"],
-        // Patched for the finalizer only.
+        resources: &["keyspaceclaims"],
+        verbs: &["get", "list", "watch"],
+    },
+    // Patched for the annotation with the installation of the operator that owns it.
+    Rule {
+        group: "althing.dev",
+        resources: &["raftclusterpools"],
         verbs: &["get", "list", "patch", "watch"],
+    },
+    // Created and deleted for pools. All are patched for finalizers or annotations.
+    Rule {
+        group: "althing.dev",
+        resources: &["keyspacemigrations", "raftclusters"],
+        verbs: &["create", "delete", "get", "list", "patch", "watch"],
+    },
+    Rule {
+        group: "althing.dev",
+        resources: &["shardlayouts"],
+        verbs: &["create", "delete", "get", "list", "patch", "update", "watch"],
     },
     // Made by schedules, which also adopt and delete old ones. Restores are patched for their finalizer.
     Rule {
@@ -76,7 +92,9 @@ pub(crate) const RULES: [Rule; 17] = [
     Rule {
         group: "althing.dev",
         resources: &[
+            "keyspaceclaims/status",
             "keyspacemigrations/status",
+            "raftclusterpools/status",
             "raftbackups/status",
             "raftbackupschedules/status",
             "raftclusters/status",

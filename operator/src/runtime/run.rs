@@ -42,15 +42,15 @@ use crate::runtime::leader_election::Election;
 use crate::runtime::watch_store::{Summary, WatchStore};
 use crate::runtime::{serve, turn};
 use crate::settings::Settings;
-use crate::{layout, recovery};
+use crate::{layout, pool, recovery};
 
 /// After an error of a single watch.
-const WATCH_RETRY: FlatBackoff = FlatBackoff(Duration::from_secs(1));
+pub(crate) const WATCH_RETRY: FlatBackoff = FlatBackoff(Duration::from_secs(1));
 /// After an error of any watch of a controller. It pauses them all, and a restart of the API server fails each twice.
-const CONTROLLER_RETRY: FlatBackoff = FlatBackoff(Duration::from_millis(300));
+pub(crate) const CONTROLLER_RETRY: FlatBackoff = FlatBackoff(Duration::from_millis(300));
 
 /// kube's default grows to half a minute for each error, so a short outage would hide changes and revocations for minutes.
-struct FlatBackoff(Duration);
+pub(crate) struct FlatBackoff(Duration);
 
 impl Iterator for FlatBackoff {
     type Item = Duration;
@@ -196,8 +196,10 @@ async fn controllers(context: Arc<Context>, health: Health, stopped: watch::Rece
         let restores = runs::<RaftRestore>(&context, &health, scope, until(stopped.clone()));
         let schedules = schedules(&context, &health, scope, until(stopped.clone()));
         let migrations = migrations(&context, &health, scope, until(stopped.clone()));
+        let pools = pool::controllers::pools(&context, &health, scope, until(stopped.clone()));
+        let claims = pool::controllers::claims(&context, &health, scope, until(stopped.clone()));
         futures::future::join3(
-            migrations,
+            futures::future::join3(migrations, pools, claims),
             futures::future::join3(clusters, layouts, recoveries),
             futures::future::join3(backups, restores, schedules),
         )
@@ -206,7 +208,7 @@ async fn controllers(context: Arc<Context>, health: Health, stopped: watch::Rece
 }
 
 /// The API of all namespaces, or of one.
-fn api<K>(context: &Context, scope: Option<&str>) -> Api<K>
+pub(crate) fn api<K>(context: &Context, scope: Option<&str>) -> Api<K>
 where
     K: Resource<Scope = NamespaceResourceScope>,
     K::DynamicType: Default,
@@ -218,7 +220,7 @@ where
 }
 
 /// Has reconciliations wait in a [`FairQueue`]. `cluster` names an object's cluster.
-fn fairly<K, F>(
+pub(crate) fn fairly<K, F>(
     cluster: fn(&K) -> String,
     reconcile: fn(Arc<DeserializeGuard<K>>, Arc<Context>) -> F,
 ) -> impl FnMut(Arc<DeserializeGuard<K>>, Arc<Context>) -> BoxFuture<'static, F::Output>
@@ -254,7 +256,7 @@ where
 }
 
 /// Records the end of a reconciliation. `objects` is how many the controller has.
-fn ended<T>(
+pub(crate) fn ended<T>(
     outcome: Result<T, controller::Error<Error, watcher::Error>>,
     health: &Health,
     kind: &str,

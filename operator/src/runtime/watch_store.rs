@@ -87,6 +87,14 @@ impl<T: Summary> WatchStore<T> {
         is_synced.then(|| found.cloned().unwrap_or_default())
     }
 
+    /// Those of each cluster, with its namespace.
+    pub(crate) fn all(&self) -> Vec<(String, Summaries<T>)> {
+        let state = self.state();
+        let all = state.clusters.iter();
+        all.map(|((namespace, _), summaries)| (namespace.clone(), Arc::clone(summaries)))
+            .collect()
+    }
+
     /// An object's cluster and summary.
     pub(crate) fn find(&self, namespace: &str, name: &str) -> Option<(String, T)> {
         let state = self.state();

@@ -36,6 +36,8 @@ const UNDER_WAY: usize = 32;
 pub(super) type Kind = (&'static str, &'static str);
 pub(super) const CLUSTER: Kind = ("RaftCluster", "raftclusters");
 pub(super) const LAYOUT: Kind = ("ShardLayout", "shardlayouts");
+pub(super) const POOL: Kind = ("RaftClusterPool", "raftclusterpools");
+pub(super) const CLAIM: Kind = ("KeyspaceClaim", "keyspaceclaims");
 pub(super) const SCHEDULE: Kind = ("RaftBackupSchedule", "raftbackupschedules");
 
 pub(super) struct Cluster<'a> {
@@ -112,7 +114,7 @@ impl<'a> Cluster<'a> {
         self.wait_ready(SCHEDULE)
     }
 
-    fn create(&self, (kind, resource): Kind, spec: Value) -> Result<()> {
+    pub(super) fn create(&self, (kind, resource): Kind, spec: Value) -> Result<()> {
         let mut object = json!({"apiVersion": "althing.dev/v1alpha1", "kind": kind, "metadata": {"name": NAME}});
         object["spec"] = spec;
         let path = format!("{RESOURCES}/namespaces/{}/{resource}", self.namespace);

@@ -16,7 +16,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::super::disk::SlowDisk;
-use super::cluster::{BACKUPS, CLUSTER, Cluster, LAYOUT, NAME, SCHEDULE};
+use super::cluster::{BACKUPS, CLAIM, CLUSTER, Cluster, LAYOUT, NAME, POOL, SCHEDULE};
 use super::home::HomeSite;
 use super::kubelet::Defect;
 use super::plan::{Fault, HASTE, Run};
@@ -140,6 +140,8 @@ impl<'a> Harm<'a> {
             | Fault::VolumeFills
             | Fault::VersionSkipped
             | Fault::ClaimsForbidden
+            | Fault::PoolFull
+            | Fault::PoolMissing
             | Fault::Paused => declare(spec)?,
         }
         Ok(harm)
@@ -221,6 +223,15 @@ impl<'a> Harm<'a> {
                 cluster.change(CLUSTER, &json!({"members": members + 2}))?;
             }
             Fault::HomeLost => self.home = None,
+            Fault::PoolFull => {
+                let joins = json!({"metadata": {"labels": {"althing.dev/pool": NAME}}});
+                cluster.site.api.patch(&cluster.path(CLUSTER), &joins)?;
+                let mut template = cluster.site.api.get(&cluster.path(CLUSTER))?["spec"].take();
+                template["backup"] = json!({"storage": {"s3": {"bucket": "backups", "folder": "pool"}}});
+                (template["tls"], template["storage"]) = (json!({}), json!({"size": "100Gi"}));
+                cluster.create(POOL, json!({"template": template, "maxClusters": 1}))?;
+            }
+            Fault::PoolMissing => cluster.create(CLAIM, json!({"poolRef": {"name": NAME}}))?,
             Fault::ManyKeys => cluster.put(MEMORY.1, 0)?,
             Fault::Paused => cluster.change(CLUSTER, &json!({"paused": true}))?,
             Fault::LeaderStalls | Fault::SteadyGrowth | Fault::QuotaReached => {}
@@ -257,6 +268,8 @@ impl<'a> Harm<'a> {
             | Fault::ManyKeys
             | Fault::TooManyReplicas
             | Fault::HomeLost
+            | Fault::PoolFull
+            | Fault::PoolMissing
             | Fault::Paused => Ok(()),
         }
     }

@@ -44,6 +44,8 @@ pub(super) enum Fault {
     DiskOverloaded,
     TooManyReplicas,
     HomeLost,
+    PoolFull,
+    PoolMissing,
 }
 
 /// An alert with the fault that is made for it.
@@ -105,6 +107,8 @@ pub const ALL_RUNS: &[Run] = &[
     run("AlthingMemberSick", 3, Fault::StoreHangs, "the files of a follower's state store hang"),
     run("AlthingBackupOverdue", 1, Fault::BackupVolumeFull, "the volume for backups is full"),
     run("AlthingStandbyBehind", 1, Fault::HomeLost, "the home of a standby is lost"),
+    run("AlthingPoolFull", 1, Fault::PoolFull, "the only cluster that a pool may have takes no claim"),
+    run("AlthingClaimUnbound", 1, Fault::PoolMissing, "a claim names no pool that exists"),
 ];
 
 impl Run {

@@ -38,6 +38,7 @@ const KUBERNETES: &str = "1.33.0";
 const DESCRIPTION: &str = "\
 Althing is a distributed key-value store with the etcd v3 API, and the operator that runs it.
 
+* Let teams get an etcd by a `KeyspaceClaim`, from a `RaftClusterPool`.
 * Declare a cluster with a `RaftCluster`. The operator looks after pods, volumes, certificates and membership.
 * Declare its keyspaces and their shards with a `ShardLayout`.
 * Save them with a `RaftBackupSchedule`, and bring them back with a `RaftRestore`.

@@ -142,7 +142,7 @@ pub(crate) struct Purge {
 /// Flags of `promote`.
 #[derive(Args, Debug)]
 pub(crate) struct Promote {
-    /// The name of a cluster with spec.backup. The order counts for all clusters of its namespace
+    /// The name of a pool, or of a cluster with spec.backup. The order counts for all clusters of its namespace
     pub(crate) cluster: String,
     /// The id of a cluster whose tenants to take; repeat it for several [default: all outside of this namespace]
     #[arg(long, value_name = "ID")]

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use althing_crds::names::DEFAULT_KEYSPACE;
-use althing_crds::{LocationStatus, OtherHomeStatus, Promotion, RaftCluster, ShardLayout};
+use althing_crds::names::{DEFAULT_KEYSPACE, LABEL_POOL};
+use althing_crds::{LocationStatus, OtherHomeStatus, Promotion, RaftCluster, RaftClusterPool, ShardLayout};
 use althing_plan::Reason;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
@@ -179,9 +179,40 @@ fn subject(order: &Promotion) -> String {
     named.map_or_else(|| "all tenants".to_owned(), |named| named.join(", "))
 }
 
+/// The cluster whose status tells of the location, and the name of its pool, which gives the order to all its clusters.
+async fn carrier(name: &str, kubernetes: &Kubernetes) -> Result<(RaftCluster, Option<String>), Error> {
+    let pool_of = |cluster: &RaftCluster| cluster.labels().get(LABEL_POOL).cloned();
+    let unknown = match kubernetes.cluster(name).await {
+        Ok((cluster, _)) => return Ok((cluster.clone(), pool_of(&cluster))),
+        Err(unknown) => unknown,
+    };
+    let pool = kubernetes.named::<RaftClusterPool>(name).await?.ok_or(unknown)?;
+    let (mut clusters, _) = kubernetes.objects(false).await?;
+    clusters.retain(|cluster| {
+        pool_of(cluster) == pool.metadata.name && location(cluster).is_ok_and(|one| one.created_at.is_some())
+    });
+    // The target of an order that is under way, or else one that stays.
+    let rank = |cluster: &RaftCluster| {
+        let is_promoting = location(cluster).is_ok_and(|location| location.is_promoting);
+        (
+            !is_promoting,
+            pool.spec.drain.contains(&cluster.name_any()),
+            cluster.creation_timestamp(),
+        )
+    };
+    let cluster = clusters.into_iter().min_by_key(rank).ok_or_else(|| {
+        Error::Maintenance(format!(
+            "no cluster of RaftClusterPool {name} has read its location\n  `althing why {name}` says why"
+        ))
+    })?;
+    Ok((cluster, pool.metadata.name))
+}
+
 pub(super) async fn run(args: &Promote, kubernetes: &Kubernetes) -> Result<(), Error> {
-    let (cluster, _) = kubernetes.cluster(&args.cluster).await?;
-    let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
+    let (cluster, pool) = carrier(&args.cluster, kubernetes).await?;
+    let is_pool = pool.is_some();
+    let (kind, name) = pool.map_or_else(|| ("raftcluster", cluster.name_any()), |pool| ("raftclusterpool", pool));
+    let namespace = cluster.namespace().unwrap_or_default();
     let watch = format!("`kubectl get shardlayouts -n {namespace}` shows");
     let present = cluster
         .spec
@@ -224,15 +255,25 @@ pub(super) async fn run(args: &Promote, kubernetes: &Kubernetes) -> Result<(), E
             subject(order)
         )
     }));
-    // A merge would keep the fields of an earlier order.
-    let promotion = promotion.map(|order| json!({"from": order.from, "to": order.to, "keyspaces": order.keyspaces, "force": order.force, "id": order.id}));
-    let patch = Patch::Merge(json!({"spec": {"backup": {"promotion": promotion}}}));
-    let patched = kubernetes
-        .api::<RaftCluster>()
-        .patch(&name, &PatchParams::default(), &patch)
-        .await;
-    patched.map_err(|error| kubernetes.failed(&format!("cannot change raftcluster/{name}"), error))?;
-    lines.push(format!("{}: raftcluster/{name} {outcome}", kubernetes.place()));
+    let (order, how) = (
+        json!({"promotion": promotion.as_ref().map(Promotion::merge_patch)}),
+        PatchParams::default(),
+    );
+    let patched = if is_pool {
+        let (pools, patch) = (
+            kubernetes.api::<RaftClusterPool>(),
+            Patch::Merge(json!({"spec": order})),
+        );
+        pools.patch(&name, &how, &patch).await.map(drop)
+    } else {
+        let (clusters, patch) = (
+            kubernetes.api::<RaftCluster>(),
+            Patch::Merge(json!({"spec": {"backup": order}})),
+        );
+        clusters.patch(&name, &how, &patch).await.map(drop)
+    };
+    patched.map_err(|error| kubernetes.failed(&format!("cannot change {kind}/{name}"), error))?;
+    lines.push(format!("{}: {kind}/{name} {outcome}", kubernetes.place()));
     print_lines(&lines)
 }
 

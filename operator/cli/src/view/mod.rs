@@ -5,5 +5,7 @@ pub(crate) mod keys;
 pub(crate) mod members;
 pub(crate) mod objects;
 pub(crate) mod paint;
+#[cfg(feature = "kubernetes")]
+pub(crate) mod pool;
 pub(crate) mod shards;
 pub(crate) mod tenant;

@@ -15,7 +15,7 @@ use k8s_openapi::jiff::Timestamp;
 use crate::{ConditionKind, ConditionState, ConditionStatus, Reason};
 
 /// The three conditions of backups, restores and schedules.
-fn conditions(states: [(ConditionStatus, Reason, &str); 3]) -> Vec<ConditionState> {
+pub(crate) fn conditions(states: [(ConditionStatus, Reason, &str); 3]) -> Vec<ConditionState> {
     let kinds = [
         ConditionKind::Ready,
         ConditionKind::Progressing,

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use althing_crds::names::digest;
 use althing_crds::{HostingPlatform, SecretDelivery, ValidatedCluster};
 use serde::{Deserialize, Serialize};
 
 use crate::certificates::inspect::{Bundle, Pair, bundle, signed, to_pem, validity};
 use crate::certificates::issue;
-use crate::cluster::member_sets::digest;
 
 /// A Secret of `spec.deliverTo`, or a platform that reads it. Its name is stored.
 pub(super) fn holder(to: &SecretDelivery, platform: Option<HostingPlatform>) -> String {
