@@ -111,6 +111,18 @@ struct MigrationLabels {
     phase: String,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct PoolLabels {
+    namespace: String,
+    pool: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ClaimLabels {
+    namespace: String,
+    claim: String,
+}
+
 /// Cheap to clone; all clones share their counters.
 #[derive(Clone, Debug)]
 pub(crate) struct Metrics {
@@ -161,8 +173,19 @@ impl Metrics {
         let migration_lag = Family::<MigrationLabels, Gauge>::default();
         let due_times = Family::<KeyspaceLabels, Gauge>::default();
         let standby_times = Family::<KeyspaceLabels, Gauge>::default();
+        let pool_tenants = Family::<PoolLabels, Gauge>::default();
+        let pool_vacancies = Family::<PoolLabels, Gauge>::default();
+        let pool_moves = Family::<PoolLabels, Gauge>::default();
+        let blocked_moves = Family::<PoolLabels, Gauge>::default();
+        let unbound_claims = Family::<ClaimLabels, Gauge>::default();
         let metrics = Self {
-            pools: PoolMetrics::new(registry),
+            pools: PoolMetrics {
+                tenants: pool_tenants.clone(),
+                vacancies: pool_vacancies.clone(),
+                to_move: pool_moves.clone(),
+                blocked: blocked_moves.clone(),
+                unbound: unbound_claims.clone(),
+            },
             standbys: StandbyMetrics::new(standby_times.clone()),
             migrations: MigrationMetrics::new(migration_bytes.clone(), migration_lag.clone()),
             backups_due: BackupDueMetrics::new(due_times.clone()),
@@ -237,6 +260,31 @@ impl Metrics {
             "althing_keyspace_standby_timestamp_seconds",
             "The time up to which a standby has its tenant's writes; 0 until it is loaded",
             standby_times,
+        );
+        registry.register(
+            "althing_pool_tenants",
+            "Layouts in the clusters of a RaftClusterPool",
+            pool_tenants,
+        );
+        registry.register(
+            "althing_pool_vacancies",
+            "Further tenants of the default quota that fit a pool, with the clusters that it may add",
+            pool_vacancies,
+        );
+        registry.register(
+            "althing_pool_tenants_to_move",
+            "Tenants that a pool's drains and pins have yet to move",
+            pool_moves,
+        );
+        registry.register(
+            "althing_pool_moves_blocked",
+            "Tenants that a pool cannot move without a person, up to 64",
+            blocked_moves,
+        );
+        registry.register(
+            "althing_claim_unbound",
+            "1 while a KeyspaceClaim has no layout; absent otherwise",
+            unbound_claims,
         );
         registry.register(
             "althing_cluster_members_spare",
@@ -530,6 +578,8 @@ mod tests {
         let moving =
             serde_json::from_value(json!({"phase": "Following", "targetCluster": "orders", "lagRevisions": 2})).ok();
         metrics.migrations.set("shop", "blue", moving.as_ref());
+        metrics.pools.pool("shop", "shared", Some(&Default::default()));
+        metrics.pools.claim("blue", "etcd", true);
         let mut text = String::new();
         prometheus_client::encoding::text::encode(&mut text, &registry).expect("text");
 

@@ -212,7 +212,7 @@ fn pools() -> Row {
             "Unbound claims",
             Unit::Count,
             "KeyspaceClaims without a tenant, in all namespaces.",
-            &[("count(max by (namespace, claim) (althing_claim_unbound))", "claims")],
+            &[("sum(max by (namespace, claim) (althing_claim_unbound))", "claims")],
         )
         .runbook("AlthingClaimUnbound")
         .if_empty("No claim is known to be unbound"),

@@ -135,6 +135,11 @@ pub const OPERATOR_METRICS: &[Metric] = &[
     ("althing_backup_newest_timestamp_seconds", Kind::Gauge),
     ("althing_migration_copied_bytes", Kind::Gauge),
     ("althing_migration_lag_revisions", Kind::Gauge),
+    ("althing_pool_tenants", Kind::Gauge),
+    ("althing_pool_vacancies", Kind::Gauge),
+    ("althing_pool_tenants_to_move", Kind::Gauge),
+    ("althing_pool_moves_blocked", Kind::Gauge),
+    ("althing_claim_unbound", Kind::Gauge),
 ];
 
 /// The names of a metric's series.
@@ -238,18 +243,22 @@ fn explains_absence(panel: &Panel<'_>, expr: &str) -> bool {
         && ONLY_IF_KNOWN.iter().any(|filter| expr.contains(filter))
 }
 
-/// Whether a query or a name is about migrations, while none copies.
-fn lacks_migration(prometheus: &Prometheus, expr: &str) -> bool {
-    expr.contains("althing_migration_")
-        && prometheus
-            .query("althing_migration_lag_revisions")
-            .is_ok_and(|samples| samples.is_empty())
+/// Whether a query or a name is about migrations while none copies, or about pools or unbound claims while there are none.
+fn lacks_subject(prometheus: &Prometheus, expr: &str) -> bool {
+    let subjects = [
+        ("althing_migration_", "althing_migration_lag_revisions"),
+        ("althing_pool_", "althing_pool_tenants"),
+        ("althing_claim_", "althing_claim_unbound"),
+    ];
+    subjects
+        .iter()
+        .any(|(prefix, sign)| expr.contains(prefix) && prometheus.query(sign).is_ok_and(|samples| samples.is_empty()))
 }
 
 /// Only a Prometheus that scrapes has `up`, only a tenant whose cluster has a schedule is due for a backup, and few are standbys.
 fn is_expected(prometheus: &Prometheus, name: &str) -> bool {
     (name != "up" || !prometheus.targets().is_ok_and(|targets| targets.is_empty()))
-        && !lacks_migration(prometheus, name)
+        && !lacks_subject(prometheus, name)
         && name != "althing_keyspace_backup_due_timestamp_seconds"
         && name != "althing_keyspace_standby_timestamp_seconds"
 }
@@ -303,7 +312,7 @@ pub fn check_panels(
                 // Waiting does not correct a wrong query.
                 Err(error) => return Ok(Err(error)),
             };
-            if samples.is_empty() && !explains_absence(panel, expr) && !lacks_migration(prometheus, expr) {
+            if samples.is_empty() && !explains_absence(panel, expr) && !lacks_subject(prometheus, expr) {
                 return Err(format!("panel `{title}` has no data for {expr}"));
             }
             reads_what_exists(prometheus, expr).map_err(|why| format!("panel `{title}` {why}"))?;

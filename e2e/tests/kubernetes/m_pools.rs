@@ -294,6 +294,11 @@ fn after_a_total_loss_one_order_brings_the_claims_of_two_clusters_back_in_one() 
 
     pool(&testbed, &s3, "loss", 10, [1, 1]);
     let after = claimed("HomeElsewhere");
+    platform.edit_object(POOL, &json!({"drain": ["pool-1"]}));
+    platform.kubectl(&["wait", "raftcluster/pool-1", "--for=delete", "--timeout=240s"]);
+    for (team, _) in &after {
+        assert_eq!(team.wait("HomeElsewhere")["cluster"], "pool-2");
+    }
     let mut promote = testbed.command(cli()).unwrap();
     println!(
         "{}",
@@ -323,7 +328,7 @@ fn after_a_total_loss_one_order_brings_the_claims_of_two_clusters_back_in_one() 
 
 #[test]
 #[ignore = "needs the bed: cargo xtask e2e"]
-fn sixty_claims_fill_three_clusters_and_one_is_drained_under_writes_while_the_operator_is_killed() {
+fn long_sixty_claims_fill_three_clusters_and_one_is_drained_under_writes_while_the_operator_is_killed() {
     const CLAIMS: usize = 60;
     let testbed = testbed();
     install_operator(&testbed, &[]);

@@ -103,6 +103,8 @@ fn page(id: usize, metrics: &[Metric], scrape: u64) -> String {
             "althing_migration_copied_bytes" | "althing_migration_lag_revisions" => {
                 vec![(format!("{CLUSTER},migration=\"blue\",phase=\"Following\""), None)]
             }
+            "althing_claim_unbound" => vec![(r#"namespace="n",claim="etcd""#.to_owned(), Some(0))],
+            _ if name.starts_with("althing_pool_") => vec![(r#"namespace="n",pool="shared""#.to_owned(), None)],
             "althing_raft_leader" => ["0", "1"]
                 .map(|shard| (plain.replacen(r#""1""#, &format!("{shard:?}"), 1), None))
                 .into(),

@@ -12,7 +12,7 @@ use althing_crds::{
 use althing_plan::Reason;
 use althing_plan::pool::claim::{self, ClaimObserved, ClaimPlan, RestoreChange};
 use althing_plan::pool::fleet::{self, PoolPlan, PoolStep, PoolSurroundings};
-use althing_plan::pool::release::{ClaimSighting, LayoutChange, tend};
+use althing_plan::pool::release::{ClaimSighting, LayoutChange, drop_standby, tend};
 use althing_plan::pool::view::{PoolCluster, PoolMove, PoolTenant, PoolView};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
@@ -441,7 +441,7 @@ impl World {
                     self.change_layout(&name, change);
                 }
             }
-            PoolStep::Adopt(_) | PoolStep::SetPromotion(..) => panic!("{step:?}"),
+            PoolStep::Adopt(_) | PoolStep::SetPromotion(..) | PoolStep::DropStandby(_) => panic!("{step:?}"),
         }
     }
 
@@ -704,6 +704,38 @@ fn the_tenants_of_deleted_claims_count_towards_their_namespaces_share() {
         [second, neighbour].map(|name| world.reason(name)),
         [Reason::QuotaRefused, Reason::AsDeclared]
     );
+}
+
+#[test]
+fn a_drain_drops_a_standby_and_keeps_one_that_is_promoted_or_fails_meanwhile() {
+    for (reason, is_degraded, goes) in [
+        ("HomeElsewhere", false, true),
+        ("HomeElsewhere", true, false),
+        ("Restoring", false, false),
+    ] {
+        let (mut world, name) = (World::with_claim(), layout_name(BLUE));
+        world.pool.spec.min_clusters = 2;
+        world.settle();
+        world.pool.spec.min_clusters = 1;
+        let tell = |world: &mut World, reason, is_degraded| {
+            let layout = world.layouts.get_mut(&name).unwrap();
+            let told = conditions(&[("Ready", false, reason), ("Degraded", is_degraded, reason)]);
+            layout.status.as_mut().unwrap().conditions = from_value(told).unwrap();
+            layout.metadata.finalizers = Some(vec![names::FINALIZER_KEYSPACE.to_owned()]);
+        };
+        tell(&mut world, "HomeElsewhere", false);
+        world.happen(&Event::Drain(0));
+        assert_eq!(world.reconcile_pool(0).steps, [PoolStep::DropStandby(name.clone())]);
+        world.change_layout(&name, drop_standby(&world.layouts[&name]).unwrap());
+        tell(&mut world, reason, is_degraded);
+        world.reconcile_claim(BLUE, true);
+        let layout = &world.layouts[&name];
+        let (next, deletes) = (
+            drop_standby(layout),
+            layout.spec.deletion_policy == DeletionPolicy::Delete,
+        );
+        assert_eq!((next, deletes), (goes.then_some(LayoutChange::Delete), goes));
+    }
 }
 
 #[test]

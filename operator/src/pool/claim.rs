@@ -45,7 +45,7 @@ pub(crate) async fn reconcile(
         let claim = turn::latest(&context, &guarded).await?;
         match claim.filter(|claim| claim.metadata.deletion_timestamp.is_none()) {
             Some(claim) => bind(&context, &claim).await,
-            None => Ok(Action::await_change()),
+            None => Ok(Action::requeue(RARELY)),
         }
     })
     .await

@@ -12,7 +12,7 @@ use althing_crds::{
 use althing_plan::layout::Obstacle;
 use althing_plan::pool::conditions;
 use althing_plan::pool::fleet::{PoolPlan, PoolStep, PoolSurroundings, plan};
-use althing_plan::pool::release::{ClaimSighting, tend};
+use althing_plan::pool::release::{ClaimSighting, LayoutChange, drop_standby, tend};
 use althing_plan::pool::view::{ClusterHealth, PoolCluster, PoolMove, PoolView};
 use althing_plan::{Reason, status};
 use k8s_openapi::NamespaceResourceScope;
@@ -51,7 +51,7 @@ pub(crate) async fn reconcile(
         turn::readable(&guarded)?;
         let pool = turn::latest(&context, &guarded).await?;
         let Some(pool) = pool.filter(|pool| pool.metadata.deletion_timestamp.is_none()) else {
-            return Ok(Action::await_change());
+            return Ok(Action::requeue(REGULARLY));
         };
         match installation::hold(&context, pool).await? {
             Some(pool) => keep(&context, &pool).await,
@@ -205,7 +205,8 @@ impl PoolTurn<'_> {
     async fn take(&self, step: &PoolStep, moves: &mut Vec<PoolMove>) -> Result<bool, Error> {
         let (context, hash) = (self.context, self.pool.spec.template_hash());
         let (word, note) = match step {
-            PoolStep::Tend(layout) => return self.tend(layout).await,
+            PoolStep::Tend(layout) => return self.change(layout, async |layout| self.tend(layout).await).await,
+            PoolStep::DropStandby(layout) => return self.change(layout, async |layout| Ok(drop_standby(layout))).await,
             PoolStep::CreateCluster { name, dedicated_to } => {
                 let marks =
                     json!({names::ANNOTATION_CREATED_BY_POOL: "true", names::ANNOTATION_DEDICATED_TO: dedicated_to});
@@ -319,22 +320,30 @@ impl PoolTurn<'_> {
         created.map_err(Error::kube(format!("move the tenant of ShardLayout {layout}")))
     }
 
-    /// The layout is read before its claim, so one that is bound anew in between does not change.
-    async fn tend(&self, name: &str) -> Result<bool, Error> {
+    /// The layout is read before all else that decides, so one that is bound anew in between does not change.
+    async fn change(
+        &self,
+        name: &str,
+        decide: impl AsyncFnOnce(&ShardLayout) -> Result<Option<LayoutChange>, Error>,
+    ) -> Result<bool, Error> {
         let layout = api::<ShardLayout>(self.context, &self.namespace).get_opt(name).await;
         let Some(layout) = layout.map_err(Error::kube(format!("read ShardLayout {name}")))? else {
             return Ok(false);
         };
-        let seen = match &layout.spec.claim_ref {
-            Some(claim) => self.sight(claim).await?,
-            None => ClaimSighting::default(),
-        };
-        let Some(change) = tend(&layout, &seen, Timestamp::now()) else {
+        let Some(change) = decide(&layout).await? else {
             return Ok(false);
         };
         change_layout(self.context, &self.namespace, Some(&layout), change)
             .await
             .map(|()| true)
+    }
+
+    async fn tend(&self, layout: &ShardLayout) -> Result<Option<LayoutChange>, Error> {
+        let seen = match &layout.spec.claim_ref {
+            Some(claim) => self.sight(claim).await?,
+            None => ClaimSighting::default(),
+        };
+        Ok(tend(layout, &seen, Timestamp::now()))
     }
 
     async fn sight(&self, bound: &ClaimRef) -> Result<ClaimSighting, Error> {

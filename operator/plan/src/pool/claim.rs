@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use super::placement::Placement;
 use super::release::{LayoutChange, expiry};
 pub use super::rollback::RestoreChange;
-use super::view::{ClusterHealth, PoolView, bytes};
+use super::view::{ClusterHealth, PoolTenant, PoolView, StandbyPhase, bytes};
 use super::{condition, holds, rollback, stuck, waits};
 use crate::layout::Obstacle;
 use crate::{ConditionKind, Reason};
@@ -277,6 +277,13 @@ impl<'a> ClaimObserved<'a> {
         }
         let (mut spec, wanted) = (layout.spec.clone(), self.claim.spec.rollback_to.as_deref());
         self.bind(view, &mut spec);
+        let is_dropped = PoolTenant::new(layout).standby == Some(StandbyPhase::Dropping);
+        if is_dropped
+            && bound.released_at.is_none()
+            && Placement::new(view).is_misplaced(&spec.keyspace, layout.cluster_name())
+        {
+            spec.deletion_policy = DeletionPolicy::Delete;
+        }
         let quota = self.change_quota(view, layout, &mut spec);
         if let Some(claim) = spec.claim_ref.as_mut().filter(|claim| claim.uid == bound.uid) {
             let is_moving = view.open_move(&layout.spec.keyspace).is_some();

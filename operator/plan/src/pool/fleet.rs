@@ -42,6 +42,8 @@ pub enum PoolStep {
         /// The cluster that gets its tenant.
         to: String,
     },
+    /// Read a layout anew, and do what [`release::drop_standby`] says. Its claim then gets another.
+    DropStandby(String),
     /// Delete a migration.
     EndMove(String),
     /// Read a layout anew, and do what [`release::tend`] says.
@@ -119,6 +121,11 @@ pub fn plan(view: PoolView<'_>, around: PoolSurroundings<'_>) -> PoolPlan {
     planner.retire();
     status.last_ordinal = planner.grow(around.cluster_names);
     let vacancies = planner.placement.vacancies(bytes(&view.pool.spec.tenants.quota));
+    let without_target = moves
+        .iter()
+        .filter(|one| one.to.is_none() && one.blocked.is_none())
+        .count();
+    let vacancies = vacancies.saturating_sub(number(without_target).unsigned_abs());
     planner.assess(vacancies);
     let tenants = view
         .tenants

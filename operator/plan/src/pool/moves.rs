@@ -6,7 +6,7 @@ use althing_crds::{MigrationPhase, PoolMoveStatus};
 
 use super::fleet::PoolStep;
 use super::placement::{Pin, Placement};
-use super::view::{ClusterHealth, PoolMove, PoolTenant, PoolView};
+use super::view::{ClusterHealth, PoolMove, PoolTenant, PoolView, StandbyPhase};
 
 /// So many migrations that need a person do not hold up the others.
 const BLOCKED_MAX: usize = 8;
@@ -20,18 +20,13 @@ pub(super) struct MovePlan {
     pub(super) targets: BTreeSet<String>,
 }
 
-fn is_misplaced(view: PoolView<'_>, placement: &Placement<'_>, layout: &str, cluster: &str) -> bool {
-    let found = view.clusters.get(cluster);
-    found.is_some_and(|found| view.is_draining(cluster) || !placement.permits(layout, cluster, found))
-}
-
 /// Whether a migration of the pool has done its work, or is not wanted any more.
 fn is_spent(view: PoolView<'_>, placement: &Placement<'_>, one: &PoolMove) -> bool {
     let Some(tenant) = view.tenants.get(&one.layout) else {
         return true;
     };
-    let is_unwanted = !is_misplaced(view, placement, &one.layout, &tenant.cluster)
-        || is_misplaced(view, placement, &one.layout, &one.to);
+    let is_unwanted =
+        !placement.is_misplaced(&one.layout, &tenant.cluster) || placement.is_misplaced(&one.layout, &one.to);
     match one.phase {
         MigrationPhase::Complete => one.trouble.is_none() && tenant.declared_cluster == one.to,
         MigrationPhase::Switching => false,
@@ -68,10 +63,16 @@ pub(super) fn plan<'a>(view: PoolView<'a>, placement: &mut Placement<'a>, restor
     let open = own().filter(|one| one.is_open());
     let blocked = own().filter(|one| one.trouble.is_some() || one.phase == MigrationPhase::Failed);
     let busy = open.filter(|one| one.trouble.is_none()).count() + blocked.count().saturating_sub(BLOCKED_MAX);
+    let standbys = view
+        .tenants
+        .values()
+        .filter(|one| view.clusters.contains_key(&one.cluster));
+    let is_away = |one: &&PoolTenant| matches!(one.standby, Some(StandbyPhase::Loading | StandbyPhase::Dropping));
+    let busy = busy + standbys.filter(is_away).count();
     let mut free = usize::try_from(view.pool.spec.concurrent_moves).map_or(0, |most| most.saturating_sub(busy));
     plan.targets = (view.moves.iter().filter(|one| one.is_open()).map(|one| one.to.clone())).collect();
     let mut leaving = Vec::from_iter(view.tenants);
-    leaving.retain(|(layout, tenant)| is_misplaced(view, placement, layout, &tenant.cluster));
+    leaving.retain(|(layout, tenant)| placement.is_misplaced(layout, &tenant.cluster));
     // One cluster after the other, so that each makes room for a new one.
     leaving.sort_by_key(|(_, tenant)| &tenant.cluster);
     for (layout, tenant) in leaving {
@@ -95,7 +96,13 @@ pub(super) fn plan<'a>(view: PoolView<'a>, placement: &mut Placement<'a>, restor
             status.to = Some(to.to_owned());
             let is_quiet =
                 tenant.has_tenant && tenant.declared_cluster == tenant.cluster && !restoring.contains(layout);
-            if free > 0 && is_quiet {
+            if let Some(phase) = tenant.standby {
+                // One that is still loading has counted already.
+                if phase != StandbyPhase::Following || free > 0 {
+                    free -= usize::from(phase == StandbyPhase::Following);
+                    plan.steps.push(PoolStep::DropStandby(layout.clone()));
+                }
+            } else if free > 0 && is_quiet {
                 free -= 1;
                 plan.targets.insert(to.to_owned());
                 plan.steps.push(PoolStep::Move {

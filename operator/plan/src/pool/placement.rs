@@ -114,6 +114,12 @@ impl<'a> Placement<'a> {
         }
     }
 
+    /// Whether a drain or a pin takes a tenant out of one of the pool's clusters.
+    pub(super) fn is_misplaced(&self, layout: &str, name: &str) -> bool {
+        let cluster = self.view.clusters.get(name);
+        cluster.is_some_and(|cluster| self.view.is_draining(name) || !self.permits(layout, name, cluster))
+    }
+
     /// Among the clusters of a `health`.
     pub(super) fn choose(&self, layout: &str, quota: u64, health: &[ClusterHealth]) -> Option<&'a str> {
         let fit = self.view.clusters.iter().filter(|(name, cluster)| {

@@ -5,7 +5,7 @@ use althing_crds::{ClaimRef, DeletionPolicy, ShardLayout, ShardLayoutSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
-use super::view::PoolTenant;
+use super::view::{PoolTenant, StandbyPhase};
 
 /// A change of a layout. It holds only for the version that was read.
 #[derive(Clone, PartialEq, Debug)]
@@ -66,4 +66,21 @@ pub fn tend(layout: &ShardLayout, seen: &ClaimSighting, now: Timestamp) -> Optio
         }
     }
     (spec != layout.spec).then(|| LayoutChange::Put(Box::new(spec)))
+}
+
+/// The next change of a standby that is to leave its cluster. No migration moves one: it is loaded anew.
+#[must_use]
+pub fn drop_standby(layout: &ShardLayout) -> Option<LayoutChange> {
+    let tenant = PoolTenant::new(layout);
+    match tenant
+        .standby
+        .filter(|_| layout.metadata.deletion_timestamp.is_none())?
+    {
+        StandbyPhase::Failing => None,
+        StandbyPhase::Dropping => tenant.is_deletable.then_some(LayoutChange::Delete),
+        StandbyPhase::Loading | StandbyPhase::Following => Some(LayoutChange::Put(Box::new(ShardLayoutSpec {
+            deletion_policy: DeletionPolicy::Delete,
+            ..layout.spec.clone()
+        }))),
+    }
 }

@@ -124,6 +124,16 @@ impl PoolCluster {
     }
 }
 
+/// How far the copy of a tenant is whose home is at another site.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum StandbyPhase {
+    Loading,
+    Following,
+    /// It may keep writes that no backup has.
+    Failing,
+    Dropping,
+}
+
 /// A layout in a pool's namespace.
 #[derive(Clone, PartialEq, Debug)]
 pub struct PoolTenant {
@@ -137,6 +147,7 @@ pub struct PoolTenant {
     pub claim: Option<ClaimRef>,
     /// Why no migration can move it.
     pub(super) immovable: Option<&'static str>,
+    pub(super) standby: Option<StandbyPhase>,
     /// Whether it has had a tenant.
     pub(super) has_tenant: bool,
     /// Whether deleting it deletes its tenant.
@@ -149,14 +160,24 @@ impl PoolTenant {
     pub fn new(layout: &ShardLayout) -> Self {
         let (spec, status) = (&layout.spec, layout.status.as_ref());
         let ready = status.and_then(|status| condition(&status.conditions, ConditionKind::Ready));
+        let standby = status.filter(|_| ready.is_some_and(|ready| ready.reason == Reason::HomeElsewhere));
+        let standby = standby.map(|status| match (spec.deletion_policy, status.standby_lag_seconds) {
+            _ if holds(&status.conditions, ConditionKind::Degraded) => StandbyPhase::Failing,
+            (DeletionPolicy::Delete, _) => StandbyPhase::Dropping,
+            (DeletionPolicy::Retain, None) => StandbyPhase::Loading,
+            (DeletionPolicy::Retain, Some(_)) => StandbyPhase::Following,
+        });
+        let is_claimed = spec.claim_ref.as_ref().is_some_and(|claim| claim.released_at.is_none());
         let immovable = if spec.keyspace == names::DEFAULT_KEYSPACE {
             Some("the keyspace default cannot move")
         } else if spec.service.is_none() {
             Some("its layout needs spec.service")
-        } else if layout.metadata.deletion_timestamp.is_some() {
+        } else if standby == Some(StandbyPhase::Failing) {
+            Some("it is a standby that fails, as its layout says")
+        } else if standby.is_some() && !is_claimed {
+            Some("it is a standby without a claim; delete its layout with deletionPolicy Delete")
+        } else if standby.is_none() && layout.metadata.deletion_timestamp.is_some() {
             Some("its layout is being deleted")
-        } else if ready.is_some_and(|ready| ready.reason == Reason::HomeElsewhere) {
-            Some("it is a standby; delete its layout with deletionPolicy Delete, and its claim gets another")
         } else {
             None
         };
@@ -168,6 +189,7 @@ impl PoolTenant {
             quota: spec.quota.as_deref().map_or(size, bytes),
             claim: spec.claim_ref.clone(),
             immovable,
+            standby,
             has_tenant: status.is_some_and(|status| status.tenant_uid.is_some()),
             is_deletable: spec.deletion_policy == DeletionPolicy::Delete
                 && finalizers.any(|one| one == names::FINALIZER_KEYSPACE),
