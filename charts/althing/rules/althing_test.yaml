@@ -834,6 +834,8 @@ tests:
       - {series: 'althing_cluster_condition{namespace="n",name="c",pod="o-1",type="CertificatesValid",status="False"}', values: '0x240'}
       - {series: 'althing_operator_steps_refused_total{namespace="n",name="c",pod="o-1",step="StopMember"}', values: '0x98 1x141'}
       - {series: 'althing_cluster_paused{namespace="n",name="c",pod="o-1"}', values: '0x60 1x20 0x158'}
+      - {series: 'althing_pool_vacancies{namespace="n",pool="shared"}', values: '50x20 1x40'}
+      - {series: 'althing_claim_unbound{namespace="blue",claim="etcd"}', values: '_x20 1x4 stale'}
     alert_rule_test:
       - {eval_time: 25m, alertname: AlthingMemberDown, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingNoLeader, exp_alerts: []}
@@ -855,6 +857,8 @@ tests:
       - {eval_time: 25m, alertname: AlthingBackupFailing, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingRestoreTestFailing, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingStandbyBehind, exp_alerts: []}
+      - {eval_time: 25m, alertname: AlthingPoolFull, exp_alerts: []}
+      - {eval_time: 25m, alertname: AlthingClaimUnbound, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingOperatorNotLeading, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingClusterNotReady, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingCertificatesEnd, exp_alerts: []}
@@ -886,6 +890,8 @@ tests:
       - {eval_time: 60m, alertname: AlthingBackupFailing, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingRestoreTestFailing, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingStandbyBehind, exp_alerts: []}
+      - {eval_time: 60m, alertname: AlthingPoolFull, exp_alerts: []}
+      - {eval_time: 60m, alertname: AlthingClaimUnbound, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingOperatorNotLeading, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingClusterNotReady, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingCertificatesEnd, exp_alerts: []}
