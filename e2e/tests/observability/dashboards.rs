@@ -21,7 +21,7 @@ fn every_dashboard_fits_grafanas_schema() {
 #[ignore = "needs Node.js: cargo xtask setup"]
 fn a_field_or_a_value_that_grafana_does_not_know_is_reported_with_its_panel() {
     let wrong = read("charts/althing/dashboards/overview.json")
-        .replace("axisSoftMax", "softMax")
+        .replacen("axisSoftMax", "softMax", 1)
         .replace("color-text", "coloured");
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("wrong.json"), wrong).unwrap();

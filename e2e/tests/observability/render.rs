@@ -137,7 +137,7 @@ fn the_definitions_are_upgraded_with_the_release_and_stay_when_it_goes() {
         .iter()
         .filter(|object| object["kind"] == "CustomResourceDefinition")
         .collect();
-    assert_eq!(definitions.len(), 7);
+    assert_eq!(definitions.len(), 9);
     for definition in definitions {
         let metadata = &definition["metadata"];
         assert_eq!(metadata["annotations"]["helm.sh/resource-policy"], "keep");
