@@ -26,12 +26,7 @@ fn a_field_or_a_value_that_grafana_does_not_know_is_reported_with_its_panel() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("wrong.json"), wrong).unwrap();
     let said = dashboard_schema::check(folder.path()).unwrap_err().to_string();
-    for part in [
-        "wrong.json, Saturation",
-        "softMax",
-        "wrong.json, All clusters",
-        "coloured",
-    ] {
+    for part in ["wrong.json, Latency", "softMax", "wrong.json, All clusters", "coloured"] {
         assert!(said.contains(part), "{part} is missing in {said}");
     }
 }
