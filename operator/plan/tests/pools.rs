@@ -739,6 +739,25 @@ fn a_drain_drops_a_standby_and_keeps_one_that_is_promoted_or_fails_meanwhile() {
 }
 
 #[test]
+fn a_move_ends_if_its_layout_is_lost_and_the_next_one_does_not_get_the_tenant() {
+    let mut world = World::with_claim();
+    world.happen(&Event::Drain(0));
+    while world.migrations.is_empty() {
+        world.round();
+    }
+    for event in [
+        Event::Members,
+        Event::LoseLayout(BLUE),
+        Event::RecreateClaim(BLUE),
+        Event::ReconcileClaim(BLUE, true),
+    ] {
+        world.happen(&event);
+    }
+    world.settle();
+    assert_eq!((world.reason(BLUE), world.migrations.len()), (Reason::TenantDiffers, 0));
+}
+
+#[test]
 fn a_rollback_acts_once_and_never_for_a_claim_that_is_created_with_it() {
     let mut world = World::with_claim();
     let order = |world: &mut World, time: Option<&str>| {

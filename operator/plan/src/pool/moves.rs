@@ -22,7 +22,7 @@ pub(super) struct MovePlan {
 
 /// Whether a migration of the pool has done its work, or is not wanted any more.
 fn is_spent(view: PoolView<'_>, placement: &Placement<'_>, one: &PoolMove) -> bool {
-    let Some(tenant) = view.tenants.get(&one.layout) else {
+    let Some(tenant) = view.tenants.get(&one.layout).filter(|tenant| tenant.has_tenant) else {
         return true;
     };
     let is_unwanted =
