@@ -550,3 +550,32 @@ async fn a_load_that_does_not_fit_the_volume_is_refused_before_a_neighbours_put_
     }
     panic!("200 MB have fitted");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_that_replaces_keys_which_were_closed_unsaved_leaves_them_as_a_deleted_tenant() {
+    let (mut nodes, blue) = start(1, layout(2)).await;
+    eventually("it serves", || write(&blue)).await;
+    let force = json!({"keyspaceId": 2, "generation": 1, "step": "force"});
+    call(&nodes, "POST keyspaces/blue/closure", force, 200).await;
+    let standby = json!({"keyspace": "blue", "replaces": 2, "key": "k", "standbyOf": "00000000000000aa-2"});
+    let load = Load(call(&nodes, "POST loads", standby, 200).await);
+    load.fill(&nodes, vec![row("loaded", [3, 3, 1], 0)], &[]).await;
+    load.serve(&nodes, 3, 3).await;
+    header(&blue).await;
+    assert_eq!(keys(&blue).await.unwrap().len(), 1);
+    nodes[0].kill();
+    nodes[0].run();
+    nodes[0].ready().await;
+
+    let listed = nodes[0].admin().tenants().await.unwrap();
+    let (kept, former) = (
+        listed.named("blue-unsaved-2").unwrap(),
+        channel(&nodes[0], 2379, "blue-unsaved-2").await,
+    );
+    keys(&former).await.unwrap_err();
+    call(&nodes, &format!("DELETE tenants/{}/deletion", kept.uid), json!({}), 200).await;
+    let former = channel(&nodes[0], 2379, "blue-unsaved-2").await;
+    header(&former).await;
+    assert_eq!(keys(&former).await.unwrap().len(), 2);
+    assert_eq!(keys(&blue).await.unwrap().len(), 1);
+}

@@ -60,4 +60,6 @@ pub struct Closure {
     pub closed_at: Option<u64>,
     /// Its last revision; absent unless that is saved.
     pub saved_revision: Option<i64>,
+    /// If it is closed unsaved: until when its keys are kept. A load that replaces it makes them a deleted tenant, `NAME-unsaved-NUMBER`.
+    pub unsaved_until: Option<u64>,
 }

@@ -141,6 +141,7 @@ pub(super) fn info(map: TenantMap<'_>, id: KeyspaceId) -> TenantInfo {
         operation: closure.operation,
         closed_at: closure.closed_at,
         saved_revision: closure.saved_revision,
+        unsaved_until: closure.unsaved_until(),
     });
     info
 }

@@ -233,6 +233,11 @@ impl HomeTable {
                 names.insert(keyspace.to_owned(), standing);
             }
         }
+        // Such as unsaved keys. They can be brought back also where no name may be created.
+        let is_kept = |one: &&&TenantInfo| one.phase == TenantPhase::Deleted && self.home(own, &one.name).is_none();
+        for kept in listed.values().filter(is_kept) {
+            names.entry(kept.name.clone()).or_insert(NameStanding::Here);
+        }
         if creates_names && self.awaits_default(own) {
             names.insert(DEFAULT_KEYSPACE.to_owned(), NameStanding::Due(None));
         }

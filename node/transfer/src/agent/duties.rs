@@ -22,8 +22,6 @@ use crate::stages::swap_unsaved;
 
 /// If no tenant is saved for so long, those that were promoted by force close unsaved.
 const FORCED_SAVE_TIMEOUT: Duration = Duration::from_secs(60);
-/// For how long keys with unsaved writes are kept: the default grace period of a deletion.
-const UNSAVED_KEPT_SECONDS: u64 = 7 * 86_400;
 /// That of a keyspace that never had a key.
 const UNUSED_REVISION: Revision = Revision(1);
 
@@ -114,8 +112,7 @@ impl Agent<'_> {
         if assignment.news.is_none() {
             return Ok(Some(DutyOutcome::Nothing));
         }
-        let is_old = closure.closed_at.is_some_and(|at| at + UNSAVED_KEPT_SECONDS <= now());
-        if closure.saved_revision.is_none() && !is_old {
+        if closure.unsaved_until.is_some_and(|until| now() < until) {
             return Ok(None);
         }
         // A heartbeat may be from an earlier time as its home.

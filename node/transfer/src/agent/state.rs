@@ -57,8 +57,8 @@ impl Assignment {
             step: ClosureStep::Reopen,
         };
         Some(format!(
-            "this cluster could not save its last writes, and keeps them for seven days, or until a forced promotion. To save them, keep \
-             clients away, and send POST {} with {} to the admin API; the step \"discard\" drops them",
+            "this cluster could not save its last writes, and keeps them for seven days: after a forced promotion back, as a deleted \
+             tenant. To save them, keep clients away, and send POST {} with {} to the admin API; the step \"discard\" drops them",
             CLOSURE_PATH.replace("{name}", &self.tenant.name),
             serde_json::json!(request)
         ))

@@ -84,6 +84,7 @@ impl Cluster {
             operation: 1,
             closed_at: Some(NOW),
             saved_revision: Some(revision),
+            unsaved_until: None,
         });
         self.has(
             &TenantInfo {

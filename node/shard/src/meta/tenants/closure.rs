@@ -7,6 +7,11 @@ use althing_store::FREEZE_BIT;
 use althing_store::partition::RevisionSource;
 use serde::{Deserialize, Serialize};
 
+/// For how long keys with unsaved writes are kept: the default grace period of a deletion.
+const UNSAVED_KEPT_SECONDS: u64 = 7 * 86_400;
+/// What stays of a name in that of its unsaved keys.
+const UNSAVED_STEM_CHARS: usize = 40;
+
 /// Why a keyspace is frozen, or closed with its keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -19,6 +24,15 @@ pub struct ClosureRecord {
     pub closed_at: Option<u64>,
     /// Its last revision, if that is saved.
     pub saved_revision: Option<i64>,
+}
+
+impl ClosureRecord {
+    /// Until when its keys are kept, if it is closed with writes that no backup has.
+    #[must_use]
+    pub fn unsaved_until(self) -> Option<u64> {
+        let closed_at = self.closed_at.filter(|_| self.saved_revision.is_none())?;
+        Some(closed_at + UNSAVED_KEPT_SECONDS)
+    }
 }
 
 impl TenantMap<'_> {
@@ -195,6 +209,33 @@ impl TenantMap<'_> {
             self.put_closure(id, None, &mut change);
         }
         Ok(change)
+    }
+
+    /// Frees the name, the port and the UID of a closed keyspace, and makes it a deleted tenant of its own.
+    pub(super) fn keep_as_deleted(self, id: KeyspaceId, purge_at: u64, change: &mut TenantChange) {
+        let name = &self.state.keyspaces[&id].name;
+        let stem = &name[..name.len().min(UNSAVED_STEM_CHARS)];
+        let is_free = |name: &String| {
+            self.state.keyspace(name).is_none() && self.load_into(name).is_none() && self.check_stays(name).is_ok()
+        };
+        let mut names = (id.0..).map(|number| format!("{stem}-unsaved-{number}"));
+        let record = change.keyspace(self.state, id);
+        record.name = names.find(is_free).expect("invariant: a cluster has few names");
+        (record.port, record.loading) = (None, false);
+        // No keyspace gets this id, so no other tenant gets its UID.
+        let (unused, born) = self.next_tenant(false);
+        let tenant = TenantRecord {
+            uid: born.uid,
+            first_uid: None,
+            state: TenantState::Deleted {
+                purge_at,
+                is_closed: false,
+            },
+            closure: None,
+            ..self.tenant(id)
+        };
+        change.put_tenant(id, Some(&tenant));
+        change.map.counters.get_or_insert(self.state.counters).next_keyspace = unused.0 + 1;
     }
 
     /// Puts a closed keyspace without keys in the place of one that was closed for this generation.

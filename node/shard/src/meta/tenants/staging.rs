@@ -2,8 +2,8 @@
 
 use super::orders::{check_text, spent};
 use super::{
-    DepartureRecord, DepartureState, LoadFailure, LoadRecord, OrderOutcome, OrderRecord, TenantChange, TenantError,
-    TenantMap, TenantRecord, TenantState,
+    ClosureRecord, DepartureRecord, DepartureState, LoadFailure, LoadRecord, OrderOutcome, OrderRecord, TenantChange,
+    TenantError, TenantMap, TenantRecord, TenantState,
 };
 use crate::map::{FeatureLevel, KeyspaceId, KeyspaceRecord, KeyspaceState, RetainedHistory, Work};
 use crate::meta::{Counters, KeyspaceSpec};
@@ -351,7 +351,8 @@ impl<'a> TenantMap<'a> {
         Ok(load)
     }
 
-    /// Puts a load in the place of the keyspace that it replaces, and spends its order.
+    /// Puts a load in the place of the keyspace that it replaces, and spends its order. Keys that were closed unsaved stay as a deleted
+    /// tenant.
     ///
     /// # Errors
     /// If that keyspace may still serve, or is not as expected.
@@ -366,7 +367,10 @@ impl<'a> TenantMap<'a> {
                 let why = format!("keyspace {:?} is not closed; freeze it again", settings.name);
                 return Err(TenantError::NotNow(why));
             }
-            self.drop_replaced(replaced, &mut change);
+            match self.closure(replaced).and_then(ClosureRecord::unsaved_until) {
+                Some(purge_at) => self.keep_as_deleted(replaced, purge_at, &mut change),
+                None => self.drop_replaced(replaced, &mut change),
+            }
         }
         if let Some(order) = &load.order {
             change.put_order(&OrderRecord {

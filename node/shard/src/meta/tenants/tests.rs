@@ -814,3 +814,43 @@ fn each_of_the_most_tenants_can_have_a_standby_which_gives_way_to_any_load() {
         Err(TenantError::NotNow(_))
     ));
 }
+
+#[test]
+fn a_load_keeps_keys_that_were_closed_unsaved_as_a_deleted_tenant_and_drops_saved_ones() {
+    for is_saved in [false, true] {
+        let (mut meta, operation) = frozen_for_closure();
+        if is_saved {
+            meta.run(|map| Ok(map.seal_closure(BLUE, operation)));
+            meta.run(|map| map.end_closure(BLUE, operation, 9, 100));
+        } else {
+            meta.run(|map| map.force_closure(BLUE, 4, 100));
+        }
+        let standby = LoadSpec {
+            order: None,
+            standby_of: Some("00000000000000aa-2".to_owned()),
+            ..rollback(BLUE, "")
+        };
+        meta.run(|map| map.stage(&standby, |_| false));
+        let rival = KeyspaceSpec { port: None, ..layout() };
+        meta.run(|map| map.put_keyspace("blue-unsaved-2", &rival, false, None));
+        meta.run(|map| map.end_load(LOAD, 7));
+        meta.run(|map| map.freeze(LOAD, false));
+        meta.run(|map| map.close(LOAD));
+        meta.run(|map| map.swap(LOAD, ClosedShards::Unknown));
+        assert_eq!(meta.map().find(UID), Ok(LOAD));
+        assert_eq!(meta.0.keyspaces.contains_key(&BLUE), !is_saved);
+        if is_saved {
+            continue;
+        }
+        let (kept, record) = (meta.map().tenant(BLUE), &meta.0.keyspaces[&BLUE]);
+        assert_eq!((record.name.as_str(), record.port), ("blue-unsaved-3", None));
+        assert!(!kept.has_had(UID) && meta.map().awaited_close(BLUE).is_some());
+        assert!(matches!(kept.state, TenantState::Deleted { purge_at, .. } if purge_at == 100 + 7 * 86_400));
+        meta.run(|map| map.put_keyspace("next", &rival, false, None));
+        meta.run(|map| map.undelete(&kept.uid));
+        let uids = BTreeMap::from_iter(meta.map().tenants().map(|(id, _, tenant)| (tenant.uid, id)));
+        assert_eq!((uids.len(), uids[&kept.uid]), (5, BLUE));
+        let record = &meta.0.keyspaces[&BLUE];
+        assert_eq!((record.loading, record.frozen), (false, None));
+    }
+}
