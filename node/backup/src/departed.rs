@@ -95,10 +95,13 @@ pub async fn sweep(
             let mut folder = Folder::find(storage, &tenant.name, Owner::new(uid)).await?;
             // These may be the only backups of a tenant that lives.
             folder.take_if(|folder| departed.moved.contains_key(uid) && folder.home(uid) == Some(&list.cluster));
-            match folder {
-                Some(folder) => expire(storage, &folder, &list.cluster, has_expired).await,
-                None => Ok(0),
-            }
+            let Some(folder) = folder else { return Ok(0) };
+            let is_last_home = folder.home(uid) == Some(&list.cluster);
+            let is_inherited = |backup: &Manifest| {
+                let is_its = backup.tenant().is_some_and(|named| named.uid == *uid);
+                is_last_home && is_its && writer.keeps_alike(backup)
+            };
+            expire(storage, &folder, &list.cluster, has_expired, is_inherited).await
         };
         match left.await {
             // The next index would record it anew while the members list it.
@@ -114,18 +117,21 @@ pub async fn sweep(
     Ok(departed)
 }
 
-/// Deletes some of a cluster's backups of a tenant. Returns how many of them are left.
+/// Deletes some of a cluster's backups of a tenant, and before them some of earlier clusters. Returns how many of its own are left.
 async fn expire(
     storage: &Storage,
     folder: &Folder,
     cluster: &str,
     has_expired: impl Fn(&Manifest) -> bool,
+    is_inherited: impl Fn(&Manifest) -> bool,
 ) -> Result<usize, BackupError> {
     if !folder.clusters().contains(cluster) {
         return Ok(0);
     }
-    let mut backups = storage.list_readable(folder.name()).await?.0.manifests;
-    backups.retain(|backup| backup.cluster == cluster);
+    let listed = storage.list_readable(folder.name()).await?.0.manifests;
+    let (backups, mut earlier): (Vec<_>, Vec<_>) = listed.into_iter().partition(|backup| backup.cluster == cluster);
+    earlier.retain(is_inherited);
+    delete_all(storage, earlier).await?;
     let (expired, left): (Vec<_>, Vec<_>) = backups.into_iter().partition(has_expired);
     delete_all(storage, expired).await?;
     Ok(left.len())

@@ -65,7 +65,7 @@ pub struct Format {
 pub struct Origin {
     /// Ends the name of its folder, which no other backup has. It orders the backups of one second.
     pub id: String,
-    /// Only this one deletes it.
+    /// Only this one deletes it, or one with the same retention at a later home of its tenant.
     pub writer: Writer,
     /// Absent for an etcd.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -178,6 +178,12 @@ impl Writer {
 
     pub(crate) fn has_written(&self, backup: &Manifest) -> bool {
         backup.writer().is_some_and(|writer| writer.name == self.name)
+    }
+
+    /// Whether a backup's writer keeps the same time as this one, so that this one may end it when that writer's cluster is gone.
+    pub(crate) fn keeps_alike(&self, backup: &Manifest) -> bool {
+        let timed = self.retention.filter(|retention| retention.seconds.is_some());
+        timed.is_some() && backup.writer().is_some_and(|writer| writer.retention == timed)
     }
 }
 

@@ -57,6 +57,30 @@ pub(crate) fn expired_for<'a>(backups: &'a [Manifest], writer: &Writer, now: u64
     gone
 }
 
+/// What a writer may delete among the backups by a tenant's earlier clusters, which may be gone: those of writers with the same
+/// retention, once its `own` cover all of that time.
+pub(crate) fn superseded<'a>(own: &[Manifest], others: &'a [Manifest], writer: &Writer, now: u64) -> Vec<&'a Manifest> {
+    let seconds = writer.retention.and_then(|retention| retention.seconds);
+    let is_old = |full: &&Manifest| seconds.is_some_and(|seconds| made(full).saturating_add(seconds) <= now);
+    let fulls = own
+        .iter()
+        .filter(|backup| backup.is_full() && writer.has_written(backup));
+    let Some(base) = fulls.filter(is_old).max_by_key(|full| made(full)) else {
+        return Vec::new();
+    };
+    let later = others.iter().filter(|backup| made(backup) > made(base));
+    let active = BTreeSet::from_iter(later.map(|backup| &backup.cluster));
+    let is_same_tenant = |backup: &Manifest| {
+        backup
+            .tenant()
+            .zip(base.tenant())
+            .is_some_and(|(one, own)| one.uid == own.uid)
+    };
+    let is_superseded =
+        |backup: &&Manifest| !active.contains(&backup.cluster) && is_same_tenant(backup) && writer.keeps_alike(backup);
+    others.iter().filter(is_superseded).collect()
+}
+
 /// Those of these backups of one keyspace that may be deleted at a time (seconds since 1970), in the order in which to delete
 /// them: whatever is left after each can be restored.
 ///

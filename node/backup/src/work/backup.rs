@@ -275,7 +275,7 @@ impl Backups<'_> {
     }
 
     /// Deletes what the writer does not keep any more, and merges small segments of what is kept. Returns the folders that are not kept.
-    /// Backups of other writers and clusters stay.
+    /// Backups of other writers stay, but for those that are [superseded](catalog::superseded).
     ///
     /// # Errors
     /// If the storage refuses.
@@ -299,6 +299,8 @@ impl Backups<'_> {
         for folder in &folders {
             self.storage.delete(folder).await?;
         }
+        let superseded = catalog::superseded(&manifests, &stored.others, self.writer, (self.now)());
+        crate::departed::delete_all(self.storage, superseded.into_iter().cloned().collect()).await?;
         let gone: BTreeSet<&String> = folders.iter().collect();
         manifests.retain(|manifest| self.writer.has_written(manifest) && !gone.contains(&manifest.folder()));
         // Segments that stay as they are can be restored too.

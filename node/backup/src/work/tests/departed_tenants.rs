@@ -131,3 +131,65 @@ async fn a_tenant_is_deleted_under_each_name_once_it_has_left_the_index_and_the_
     let earlier = ClusterHistory::find(&storage, None, None, DAY).await.unwrap().unwrap();
     assert!(earlier.index.keyspaces.keys().eq(["default", "silent"]) && earlier.departed.contains("gone"));
 }
+
+#[tokio::test]
+async fn the_next_home_ends_the_backups_of_a_cluster_that_is_gone_if_their_writer_keeps_the_same_time() {
+    let week = |name: &str, days| {
+        let seconds = Some(days * DAY);
+        BackupWriter::new(Some(name.to_owned()), Some(Retention { fulls: 1, seconds }))
+    };
+    for is_purged in [false, true] {
+        let (storage, next) = (in_memory(""), week("next", 7));
+        for writer in [&week("gone", 7), &week("monthly", 30), &UNNAMED] {
+            save(&storage, "near", 2, writer, DAY).await;
+        }
+        let left = async || {
+            let backups = storage.manifests("near").await.unwrap();
+            backups.iter().filter(|backup| backup.cluster == CLUSTER).count()
+        };
+        let save_next = async |keyspace, id: u32, day| {
+            let etcd = Etcd::new(3);
+            etcd.change(|history| {
+                (history.cluster, history.jumped, history.keyspace_id) = (1, REVISION_JUMP, Some(id))
+            });
+            let backups = Backups {
+                keyspace,
+                writer: &next,
+                tenant: Some(&tenant_of(&if id == 1 { format!("{:016x}-1", 1) } else { uid(id) })),
+                now: &move || day * DAY,
+                ..backups(&etcd, &storage)
+            };
+            let mut stored = backups.stored().await.unwrap();
+            backups.full(&mut stored).await.unwrap();
+            backups.expire(stored).await.unwrap();
+        };
+        // A recovery long after the loss does not end the earlier times at once.
+        save_next("near", 2, 20).await;
+        save_next("near", 2, 26).await;
+        assert_eq!(left().await, 3);
+        if is_purged {
+            let purged = PurgedTenant {
+                name: "near".to_owned(),
+                uid: uid(2),
+                ..PurgedTenant::default()
+            };
+            let list = TenantList {
+                cluster: format!("{:016x}", 1),
+                purged: vec![purged],
+                ..TenantList::default()
+            };
+            let mut departed = DepartedTenants::default();
+            for day in [26, 34] {
+                save_next("default", 1, day + 1).await;
+                let swept = sweep(&storage, &next, (departed, &list), day * DAY, &|error| {
+                    panic!("{error}")
+                })
+                .await;
+                departed = swept.unwrap();
+            }
+        } else {
+            save_next("near", 2, 27).await;
+        }
+        assert_eq!(left().await, 2, "{is_purged}");
+    }
+}
