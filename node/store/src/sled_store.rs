@@ -625,6 +625,23 @@ impl StateStore for SledStore {
         self.call(&self.current(), "read", |database| database.get(key, self.1))
     }
 
+    /// In the engine's order, so that it reads each pack once.
+    fn get_many(&self, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>, StoreError> {
+        let (mut order, mut rows) = (Vec::from_iter(0..keys.len()), vec![None; keys.len()]);
+        order.sort_unstable_by_key(|at| keys[*at]);
+        let mut last_pack = None;
+        for at in order {
+            let packed = last_pack.as_deref().and_then(|pack| crate::pack::find(pack, keys[at])?);
+            rows[at] = match packed {
+                Some(row) => Some(row),
+                None => self.call(&self.current(), "read", |database| {
+                    database.get_noting_pack(keys[at], self.1, &mut last_pack)
+                })?,
+            };
+        }
+        Ok(rows)
+    }
+
     fn scan(&self, span: &KeySpan, order: Order, limit: PageLimit) -> Result<Page, StoreError> {
         let copy = |_: &Bytes, part: &[u8]| Bytes::copy_from_slice(part);
         self.call(&self.current(), "scan", |database| {

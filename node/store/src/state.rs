@@ -163,6 +163,14 @@ pub trait StateStore: Clone + Send + Sync + 'static {
     /// If the engine fails.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError>;
 
+    /// Reads rows that never change, and returns them in the order of their keys here.
+    ///
+    /// # Errors
+    /// If the engine fails.
+    fn get_many(&self, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>, StoreError> {
+        keys.iter().map(|key| self.get(key)).collect()
+    }
+
     /// Reads some of a span. To go on, scan again from after the last key.
     ///
     /// # Errors

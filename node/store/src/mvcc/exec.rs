@@ -407,20 +407,25 @@ impl<'a, S: StateStore> Exec<'a, S> {
         if !self.awaited {
             return Ok(RangeResult::default());
         }
-        let listing = self.view().rows_of(range, revision);
-        let mut kvs = Collector::new(range, listing.rows.len());
-        for place in listing.rows {
+        let mut rows = Vec::new();
+        let extent = self
+            .view()
+            .list(range, revision, |visible| rows.push(visible.change.place()));
+        let mut kvs = Collector::new(range, rows.len());
+        for place in rows {
             kvs.push_row(self.group(), place, self.stored(place)?)?;
         }
-        Ok(kvs.finish_intact(listing.count, listing.more).unwrap_or_else(|loss| {
+        Ok(kvs.finish_intact(extent).unwrap_or_else(|loss| {
             self.unshown.set(Some(loss));
             RangeResult::default()
         }))
     }
 
     fn newest_row(&self, key: &Bytes) -> Option<RowLocation> {
-        let listing = self.view().list(&KeyRange::Single(key.clone()), self.revision_now(), 1);
-        listing.rows.first().copied()
+        let (keys, mut newest) = (KeyRange::Single(key.clone()), None);
+        self.view()
+            .each(&keys, self.revision_now(), |_, change| newest = Some(change.place()));
+        newest
     }
 
     pub(super) fn put(&mut self, put: &Put) -> Result<OpResult, Fail> {

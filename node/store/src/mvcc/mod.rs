@@ -7,6 +7,7 @@
 
 mod apply;
 mod changes;
+mod choice;
 mod claim;
 mod digest;
 mod exec;

@@ -6,9 +6,9 @@ use crate::mvcc::apply::free;
 use crate::mvcc::exec::{Exec, Path};
 use crate::mvcc::layout::RowLocation;
 use crate::mvcc::shard::Access;
-use crate::mvcc::view::{Collector, Fail, View, needs_values};
+use crate::mvcc::view::{Collector, Fail, RangeExtent, View, needs_values};
 use crate::mvcc::{Locks, Mvcc, RangeAnswer, State};
-use crate::ops::{Op, OpError, OpResult, Range, RangeResult, Revision, Txn};
+use crate::ops::{KeyValue, Op, OpError, OpResult, Range, RangeResult, Revision, Txn};
 use crate::state::StateStore;
 use althing_raft::ids::GroupId;
 use bytes::Bytes;
@@ -47,9 +47,11 @@ impl Found {
 /// A range whose rows are listed and not fetched yet.
 struct Listed<'r> {
     range: &'r Range,
-    rows: Vec<(RowLocation, Found)>,
-    count: i64,
-    more: bool,
+    /// Keys whose values are not wanted, and of which memory has all else.
+    indexed: Vec<KeyValue>,
+    /// Each with the number of `indexed` keys between it and the row before.
+    rows: Vec<(usize, RowLocation, Found)>,
+    extent: RangeExtent,
 }
 
 /// The same of a transaction.
@@ -83,13 +85,30 @@ impl State {
             index: &self.index,
             delta: None,
         };
-        let listing = view.rows_of(range, revision);
-        let rows = listing.rows.into_iter();
+        let (mut indexed, mut rows, mut passed) = (Vec::new(), Vec::new(), 0);
+        let needs_values = needs_values(range);
+        let extent = view.list(range, revision, |visible| {
+            let place = visible.change.place();
+            match visible.head.filter(|_| !needs_values) {
+                Some(head) => indexed.push(KeyValue {
+                    key: Bytes::copy_from_slice(visible.key),
+                    create_revision: Revision(head.create),
+                    mod_revision: Revision(place.id.main),
+                    version: head.version,
+                    value: Bytes::new(),
+                    lease: self.leases.lease_of(visible.key).map_or(0, |lease| lease.0),
+                }),
+                None => {
+                    rows.push((indexed.len() - passed, place, self.find(place)));
+                    passed = indexed.len();
+                }
+            }
+        });
         Listed {
             range,
-            rows: rows.map(|place| (place, self.find(place))).collect(),
-            count: listing.count,
-            more: listing.more,
+            indexed,
+            rows,
+            extent,
         }
     }
 
@@ -128,19 +147,32 @@ impl State {
 impl Listed<'_> {
     /// `None` if a row was deleted since: the caller lists again.
     fn fetch<S: StateStore>(self, from: &Shelf<'_, S>) -> Result<Option<Result<RangeResult, OpError>>, StoreError> {
-        let mut kvs = Collector::new(self.range, self.rows.len());
+        let mut kvs = Collector::new(self.range, self.indexed.len() + self.rows.len());
+        let mut indexed = self.indexed.into_iter();
         let for_list = (self.rows.len() >= LIST_ROWS_MIN).then(|| from.store.for_list_among(from.bytes));
-        for (place, found) in self.rows {
-            let row = match found {
-                Found::Stored(key) if !needs_values(self.range) => from.store.get_head(&key)?,
-                found @ (Found::Here(_) | Found::Stored(_)) => found.fetch(for_list.as_ref().unwrap_or(from.store))?,
+        let (store, needs_values) = (for_list.as_ref().unwrap_or(from.store), needs_values(self.range));
+        let mut fetched = None;
+        if needs_values && self.rows.len() > 1 && kvs.keeps(self.rows.len()) {
+            let keys = self.rows.iter().filter_map(|(.., found)| match found {
+                Found::Stored(key) => Some(&key[..]),
+                Found::Here(_) => None,
+            });
+            fetched = Some(store.get_many(&Vec::from_iter(keys))?.into_iter());
+        }
+        for (between, place, found) in self.rows {
+            indexed.by_ref().take(between).for_each(|kv| kvs.push_as_it_is(kv));
+            let row = match (found, &mut fetched) {
+                (Found::Stored(_), Some(fetched)) => fetched.next().flatten(),
+                (Found::Stored(key), None) if !needs_values => from.store.get_head(&key)?,
+                (found @ (Found::Here(_) | Found::Stored(_)), _) => found.fetch(store)?,
             };
             if row.is_none() && !from.locked {
                 return Ok(None);
             }
             kvs.push_row(from.group, place, row)?;
         }
-        Ok(Some(kvs.finish_intact(self.count, self.more)))
+        indexed.for_each(|kv| kvs.push_as_it_is(kv));
+        Ok(Some(kvs.finish_intact(self.extent)))
     }
 }
 

@@ -1,7 +1,8 @@
 //! Which rows a request sees, and how its answer is made of them. Pure functions over the index.
 
 use crate::error::StoreError;
-use crate::mvcc::index::{Change, History, Index, bounds};
+use crate::mvcc::choice::RowChoice;
+use crate::mvcc::index::{Change, Head, History, Index, bounds};
 use crate::mvcc::layout::RowLocation;
 use crate::mvcc::parse_row;
 use crate::ops::{
@@ -35,11 +36,18 @@ impl From<StoreError> for Fail {
 /// Changes of the batch being applied, which are not in the index yet.
 pub(crate) type Delta = BTreeMap<Bytes, History>;
 
-/// The keys of a range that exist at a revision.
-#[derive(Debug, Default)]
-pub(crate) struct Listing {
-    /// Rows, in key order, up to the limit.
-    pub(crate) rows: Vec<RowLocation>,
+/// A key that exists at a revision.
+#[derive(Clone, Copy)]
+pub(crate) struct VisibleKey<'k> {
+    pub(crate) key: &'k [u8],
+    pub(crate) change: Change,
+    /// `None` if only its row has these fields: the key has changed since, or they are lost.
+    pub(crate) head: Option<Head>,
+}
+
+/// What a range's answer says beside its keys.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RangeExtent {
     /// Number of keys, regardless of the limit.
     pub(crate) count: i64,
     /// Whether keys are left out because the rows have as many bytes as they may.
@@ -62,25 +70,6 @@ impl View<'_> {
         (!change.removal()).then_some(change)
     }
 
-    pub(crate) fn list(self, keys: &KeyRange, revision: i64, limit: usize) -> Listing {
-        let mut listing = Listing::default();
-        let mut is_cut = false;
-        self.each_while(keys, revision, |_, change| {
-            is_cut = listing.rows.len() == limit;
-            if !is_cut {
-                listing.rows.push(change.place());
-            }
-            !is_cut
-        });
-        let count = if is_cut {
-            self.count(keys, revision)
-        } else {
-            listing.rows.len()
-        };
-        listing.count = i64::try_from(count).expect("invariant: keys fit into memory");
-        listing
-    }
-
     /// Number of the keys of a range that exist at a revision.
     fn count(self, keys: &KeyRange, revision: i64) -> usize {
         let in_index = self.index.count(keys, revision);
@@ -94,22 +83,40 @@ impl View<'_> {
         })
     }
 
-    /// The rows that a range's answer is made of.
-    pub(crate) fn rows_of(self, range: &Range, revision: i64) -> Listing {
-        let limit = rows_wanted(range);
-        let Some(bytes_max) = range.bytes_max.filter(|_| limit > 0) else {
-            return self.list(&range.keys, revision, limit);
-        };
-        let (mut page, mut bytes) = (Listing::default(), 0_u64);
-        self.each_while(&range.keys, revision, |_, change| {
-            bytes = bytes.saturating_add(change.bytes());
-            page.more = !page.rows.is_empty() && bytes > bytes_max;
-            if !page.more {
-                page.rows.push(change.place());
+    /// Visits, in order, the keys that a range's answer may be made of.
+    pub(crate) fn list(self, range: &Range, revision: i64, mut visit: impl FnMut(VisibleKey<'_>)) -> RangeExtent {
+        let (limit, mut seen) = (rows_wanted(range), 0);
+        if let Some(bytes_max) = range.bytes_max.filter(|_| limit > 0) {
+            let (mut bytes, mut more) = (0_u64, false);
+            self.each_visible(&range.keys, revision, |visible| {
+                bytes = bytes.saturating_add(visible.change.bytes());
+                more = seen > 0 && bytes > bytes_max;
+                if !more {
+                    visit(visible);
+                    seen += 1;
+                }
+                !more && seen < limit
+            });
+            return RangeExtent { count: 0, more };
+        }
+        let (choice, mut is_cut) = (RowChoice::new(self, range, revision), false);
+        self.each_visible(&range.keys, revision, |visible| {
+            is_cut = seen == limit;
+            if !is_cut && choice.as_ref().is_none_or(|choice| choice.admits(seen, visible)) {
+                visit(visible);
             }
-            !page.more && page.rows.len() < limit
+            seen += 1;
+            !is_cut
         });
-        page
+        let count = if is_cut {
+            self.count(&range.keys, revision)
+        } else {
+            seen
+        };
+        RangeExtent {
+            count: i64::try_from(count).expect("invariant: keys fit into memory"),
+            more: false,
+        }
     }
 
     /// Visits the keys of a range that exist at a revision, in order.
@@ -122,8 +129,16 @@ impl View<'_> {
 
     /// As `each`, until `visit` returns `false`.
     pub(crate) fn each_while(self, keys: &KeyRange, revision: i64, mut visit: impl FnMut(&[u8], Change) -> bool) {
+        self.each_visible(keys, revision, |visible| visit(visible.key, visible.change));
+    }
+
+    pub(super) fn each_visible(self, keys: &KeyRange, revision: i64, mut visit: impl FnMut(VisibleKey<'_>) -> bool) {
         let mut visit = |key: &[u8], base: Option<&History>, delta: Option<&History>| {
-            Self::visible(base, delta, revision).is_none_or(|change| visit(key, change))
+            Self::visible(base, delta, revision).is_none_or(|change| {
+                let newest = delta.or(base).filter(|history| history.changes.last() == Some(&change));
+                let head = newest.map(|history| history.head).filter(|head| head.version > 0);
+                visit(VisibleKey { key, change, head })
+            })
         };
         if let KeyRange::Single(key) = keys {
             visit(
@@ -191,7 +206,7 @@ pub(crate) fn read_revision(
 }
 
 /// Whether the limit applies to another order than that of keys.
-fn sorts(range: &Range) -> bool {
+pub(super) fn sorts(range: &Range) -> bool {
     match range.sort {
         None | Some((SortTarget::Key, SortOrder::Ascending) | (_, SortOrder::Unsaid)) => false,
         Some(_) => true,
@@ -202,7 +217,7 @@ pub(super) fn needs_values(range: &Range) -> bool {
     !range.keys_only || matches!(range.sort, Some((SortTarget::Value, _)))
 }
 
-/// How many rows a range must fetch: one more than its limit shows whether there are more. Filters and sorting need
+/// How many keys a range must look at: one more than its limit shows whether there are more. Filters and sorting need
 /// all.
 pub(crate) fn rows_wanted(range: &Range) -> usize {
     if range.count_only {
@@ -218,7 +233,7 @@ pub(crate) fn rows_wanted(range: &Range) -> usize {
 pub(super) const COLLECTED_MIN: usize = 256;
 
 /// Collects the rows of a range in key order, and keeps little more than its answer needs. With a filter or another order, a range
-/// fetches all rows whatever its limit is.
+/// fetches all rows that the index cannot rule out, whatever its limit is.
 pub(crate) struct Collector<'r> {
     range: &'r Range,
     kvs: Vec<KeyValue>,
@@ -241,6 +256,11 @@ impl<'r> Collector<'r> {
         }
     }
 
+    /// Whether it may hold so many rows at once.
+    pub(super) fn keeps(&self, rows: usize) -> bool {
+        rows < self.needed.saturating_mul(2).saturating_add(COLLECTED_MIN)
+    }
+
     /// Adds a row as the engine has it.
     pub(super) fn push_row(
         &mut self,
@@ -255,12 +275,12 @@ impl<'r> Collector<'r> {
     }
 
     /// As [`Self::finish`], unless the result needs a lost value.
-    pub(super) fn finish_intact(mut self, count: i64, more: bool) -> Result<RangeResult, OpError> {
+    pub(super) fn finish_intact(mut self, extent: RangeExtent) -> Result<RangeResult, OpError> {
         let (lost, chooses) = (
             std::mem::take(&mut self.lost),
             sorts(self.range) || self.range.filters(),
         );
-        let result = self.finish(count, more);
+        let result = self.finish(extent);
         // What is lost may have decided which rows are left out.
         let is_needed = |key: &Bytes| chooses || result.kvs.iter().any(|kv| kv.key == *key);
         match lost.into_iter().find(|(key, _)| is_needed(key)) {
@@ -270,24 +290,27 @@ impl<'r> Collector<'r> {
     }
 
     pub(crate) fn push(&mut self, mut kv: KeyValue) {
-        if !passes_filters(self.range, &kv) {
-            return;
-        }
         if !needs_values(self.range) {
             // The key shares the memory of the value.
             (kv.key, kv.value) = (Bytes::copy_from_slice(&kv.key), Bytes::new());
         }
+        self.push_as_it_is(kv);
+    }
+
+    pub(super) fn push_as_it_is(&mut self, kv: KeyValue) {
+        if !passes_filters(self.range, &kv) {
+            return;
+        }
         self.kvs.push(kv);
-        if self.kvs.len() >= self.needed.saturating_mul(2).saturating_add(COLLECTED_MIN) {
+        if !self.keeps(self.kvs.len()) {
             sort(self.range, &mut self.kvs);
             self.kvs.truncate(self.needed);
         }
     }
 
-    /// `count` and `more` are those of its [`Listing`].
-    pub(crate) fn finish(self, count: i64, more: bool) -> RangeResult {
-        let mut result = finish_range(self.range, self.kvs, count);
-        result.more |= more;
+    pub(crate) fn finish(self, extent: RangeExtent) -> RangeResult {
+        let mut result = finish_range(self.range, self.kvs, extent.count);
+        result.more |= extent.more;
         result
     }
 }
@@ -298,10 +321,13 @@ pub(super) fn limit_of(range: &Range) -> usize {
         .map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))
 }
 
+/// A bound of 0 is none.
+pub(super) fn is_within(revision: i64, (min, max): (i64, i64)) -> bool {
+    (min == 0 || revision >= min) && (max == 0 || revision <= max)
+}
+
 fn passes_filters(range: &Range, kv: &KeyValue) -> bool {
-    let within =
-        |revision: Revision, (min, max): (i64, i64)| (min == 0 || revision.0 >= min) && (max == 0 || revision.0 <= max);
-    within(kv.mod_revision, range.mod_revision) && within(kv.create_revision, range.create_revision)
+    is_within(kv.mod_revision.0, range.mod_revision) && is_within(kv.create_revision.0, range.create_revision)
 }
 
 /// Stable, so ties stay in key order.
@@ -402,7 +428,7 @@ mod tests {
             }
             let has_values = collector.kvs.iter().any(|kv| !kv.value.is_empty());
             prop_assert!(!keys_only || !has_values || target == SortTarget::Value);
-            prop_assert_eq!(collector.finish(7, false), finish_range(&range, all, 7));
+            prop_assert_eq!(collector.finish(RangeExtent { count: 7, more: false }), finish_range(&range, all, 7));
         }
     }
 }

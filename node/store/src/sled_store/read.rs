@@ -68,6 +68,16 @@ impl Database {
     }
 
     pub(super) fn get(&self, key: &[u8], wait: Wait) -> Result<Option<Bytes>, StoreError> {
+        self.get_noting_pack(key, wait, &mut None)
+    }
+
+    /// `last_pack` gets the pack that it has read, if any.
+    pub(super) fn get_noting_pack(
+        &self,
+        key: &[u8],
+        wait: Wait,
+        last_pack: &mut Option<Bytes>,
+    ) -> Result<Option<Bytes>, StoreError> {
         let _pinned = self.pin();
         let at = data_key(key);
         self.access_again(&at, READ)?;
@@ -77,7 +87,9 @@ impl Database {
             return match self.content(first, row, wait) {
                 Ok(Content { kind, bytes }) => match kind {
                     Kind::Value => Ok(Some(bytes)),
-                    Kind::Pack => pack::find(&bytes, key).ok_or_else(|| self.damaged("a broken pack", &at)),
+                    Kind::Pack => {
+                        pack::find(last_pack.insert(bytes), key).ok_or_else(|| self.damaged("a broken pack", &at))
+                    }
                 },
                 // A row and its chunks are read one after another. If the row has changed meanwhile, they did not belong
                 // together: read again.
