@@ -129,7 +129,7 @@ pub const DAYS_KEPT: i32 = 7;
 pub const LABEL_POOL: &str = "althing.dev/pool";
 /// The annotation on a pool's cluster with the hash of the template that it has.
 pub const ANNOTATION_POOL_TEMPLATE: &str = "althing.dev/pool-template";
-/// The annotation on a cluster that its pool has created, and so may delete.
+/// The annotation on a cluster that its pool has created, and so may delete. It closes the keyspace `default`.
 pub const ANNOTATION_CREATED_BY_POOL: &str = "althing.dev/created-by-pool";
 /// The annotation on a pool's cluster with the layout for which it was created.
 pub const ANNOTATION_DEDICATED_TO: &str = "althing.dev/dedicated-to";

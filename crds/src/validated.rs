@@ -10,6 +10,7 @@ use k8s_openapi::api::core::v1::PodSpec;
 use kube::{Resource, ResourceExt};
 
 use crate::auto_compaction::AutoCompaction;
+use crate::names;
 use crate::object_templates::{CertificateTemplate, ExtraMetadata, ServiceTemplate};
 use crate::pod_overlay;
 use crate::pod_template::PodTemplate;
@@ -157,6 +158,8 @@ pub struct ValidatedCluster {
     pub tls: Option<TlsPolicy>,
     /// Further host names of the keyspace `default`.
     pub host_names: Vec<String>,
+    /// Whether clients may not use `default`, because a pool has created the cluster, and deletes it when its tenants have left.
+    pub closes_default: bool,
     /// Traces.
     pub telemetry: Telemetry,
     /// The largest requests of clients.
@@ -261,6 +264,7 @@ impl TryFrom<&RaftCluster> for ValidatedCluster {
                 },
                 tls: TlsPolicy::new(&spec.tls),
                 host_names: spec.host_names.clone(),
+                closes_default: raw.annotations().contains_key(names::ANNOTATION_CREATED_BY_POOL),
                 telemetry: spec.telemetry.clone(),
                 limits: spec.limits.clone(),
                 auto_compaction: spec.auto_compaction.clone(),

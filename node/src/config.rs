@@ -1,7 +1,7 @@
 //! What a node is told: flags over environment over file over defaults, checked all at once.
 
 pub mod corrupt_checks;
-mod host_names;
+mod default_keyspace;
 pub mod listen_address;
 pub mod logins;
 pub(crate) mod memory;
@@ -74,6 +74,9 @@ pub struct RunArgs {
     /// Further host names by which clients reach the keyspace default; advertised ones and localhost need no entry. The same at all members
     #[arg(long, env = "ALTHING_HOST_NAMES", value_name = "HOST,...")]
     pub host_names: Option<String>,
+    /// Whether clients may use the keyspace default; members and the operator always may. The same at all members [default: open]
+    #[arg(long, env = "ALTHING_DEFAULT_KEYSPACE", value_name = "open|closed")]
+    pub default_keyspace: Option<String>,
     /// Where peers reach this member; the host is resolved at each connect [default: from --peer-addr]
     #[arg(long, env = "ALTHING_ADVERTISE_PEER", value_name = "HOST:PORT")]
     pub advertise_peer: Option<String>,
@@ -201,6 +204,8 @@ pub struct Config {
     pub advertise_client: Vec<String>,
     /// Further host names of the default keyspace.
     pub host_names: Vec<String>,
+    /// Whether only members and the operator may use the default keyspace.
+    pub closes_default: bool,
     /// `host:port` for peers; none: from the bound address.
     pub advertise_peer: Option<String>,
     /// Where members may be found that are not where they were.
@@ -296,6 +301,7 @@ impl RunArgs {
             (ports::TRUSTED_NETWORK, &self.trusted_network),
             ("advertise_client", &self.advertise_client),
             ("host_names", &self.host_names),
+            ("default_keyspace", &self.default_keyspace),
             ("advertise_peer", &self.advertise_peer),
             ("initial_peers", &self.initial_peers),
             ("advertise_admin", &self.advertise_admin),
@@ -474,7 +480,7 @@ impl Reader<'_> {
         self.check_advertised("client", 2379, &advertise_client);
         self.check_advertised("peer", 2380, advertise_peer.as_slice());
         self.check_advertised("admin", 2381, advertise_admin.as_slice());
-        let (labels, host_names) = (self.labels(), self.host_names());
+        let (labels, host_names, closes_default) = (self.labels(), self.host_names(), self.closes_default());
         let heartbeat_interval = self.time("heartbeat_interval", "100ms");
         let election_timeout = self.time("election_timeout", "1s");
         if let (Some(heartbeat), Some(election)) = (heartbeat_interval, election_timeout) {
@@ -585,6 +591,7 @@ impl Reader<'_> {
             metrics_addrs: Vec::new(),
             advertise_client,
             host_names,
+            closes_default,
             labels,
             advertise_peer,
             initial_peers,

@@ -1,4 +1,4 @@
-//! The further host names of the keyspace `default`.
+//! How clients reach the keyspace `default`.
 
 use super::Reader;
 
@@ -14,6 +14,14 @@ impl Reader<'_> {
             });
         }
         names
+    }
+
+    pub(super) fn closes_default(&mut self) -> bool {
+        let given = self.get("default_keyspace").unwrap_or_else(|| "open".to_owned());
+        self.check(["open", "closed"].contains(&given.as_str()), || {
+            format!("default_keyspace {given:?} must be open or closed")
+        });
+        given == "closed"
     }
 }
 

@@ -397,7 +397,7 @@ impl Auth for RoutedKeyspace {
 
     fn admits(&self, credential: ClusterCredential) -> bool {
         if self.is_default {
-            return true;
+            return !self.member.closes_default;
         }
         let map = self.layer.shard_maps.current();
         // The cluster's id is only part of UIDs.

@@ -80,6 +80,7 @@ pub(crate) struct LocalMember {
     pub(crate) takeover: Arc<TakeoverGate>,
     pub(crate) has_etcd_certificates: bool,
     pub(crate) certificates_log_in: bool,
+    pub(crate) closes_default: bool,
     pub(crate) logged_terms: LoggedTerms,
     /// Knows the connected peers, if clients' changes of the membership must leave a connected quorum.
     pub(crate) reconfiguration_check: Option<Arc<Transport>>,
@@ -200,6 +201,7 @@ impl LocalMember {
             takeover: Arc::default(),
             has_etcd_certificates: false,
             certificates_log_in: true,
+            closes_default: setup.config.closes_default,
             logged_terms: LoggedTerms::default(),
             reconfiguration_check: None,
             listed_id: OnceLock::new(),

@@ -36,6 +36,7 @@ const SETTINGS: &str = "/etc/althing";
 /// The names of the keyspace `default`.
 const HOST_NAMES: &str = "ALTHING_HOST_NAMES";
 /// What `tls.mode: Disabled` states.
+const DEFAULT_KEYSPACE: &str = "ALTHING_DEFAULT_KEYSPACE";
 const TRUSTED_NETWORK: &str = "ALTHING_TRUSTED_NETWORK";
 const READER_CA_FILE: &str = "ALTHING_READER_CA_FILE";
 
@@ -76,6 +77,9 @@ pub(crate) fn pod(cluster: &ValidatedCluster, ordinal: Ordinal, image: &NodeImag
         HOST_NAMES,
         [&services[..], &cluster.host_names[..]].concat().join(","),
     );
+    if cluster.closes_default {
+        set_variable(&mut spec, DEFAULT_KEYSPACE, "closed".to_owned());
+    }
     if cluster.tls.is_none() {
         set_variable(&mut spec, TRUSTED_NETWORK, "true".to_owned());
     } else if !release::is_before_0_2(&cluster.version, &image.reference) {

@@ -45,6 +45,10 @@ fn digests(cluster: &ValidatedCluster, image: &NodeImage) -> BTreeMap<String, St
     let mut fields: BTreeMap<String, Value> = [
         // From spec.version, spec.image or the operator's settings.
         (FIELD_IMAGE, json!(image.reference)),
+        (
+            "metadata.annotations",
+            json!(cluster.closes_default.then_some("by a pool")),
+        ),
         ("spec.autoCompaction", json!(cluster.auto_compaction)),
         ("spec.hostNames", json!(cluster.host_names)),
         ("spec.image.pullSecrets", json!(cluster.image.pull_secrets)),

@@ -22,6 +22,9 @@ pub(crate) fn workload_hash(cluster: &ValidatedCluster, image: &NodeImage) -> St
     if !cluster.host_names.is_empty() {
         inputs["hostNames"] = json!(cluster.host_names);
     }
+    if cluster.closes_default {
+        inputs["closesDefault"] = json!(true);
+    }
     // A pod that waits for its image must be created again with the new secrets.
     if !cluster.image.pull_secrets.is_empty() {
         inputs["pullSecrets"] = json!(cluster.image.pull_secrets);
