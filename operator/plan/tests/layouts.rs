@@ -859,3 +859,56 @@ fn conditions_decide_what_a_layout_reports() {
         );
     }
 }
+
+#[test]
+fn only_a_new_claim_frees_the_name_of_a_tenant_that_has_moved_away_and_is_purged() {
+    use althing_admin::homes::NameStanding;
+    use althing_admin::migration::{Departure, DeparturePhase};
+    use althing_plan::backup::homes::{NameReport, NameVerdict};
+    use althing_plan::layout::decide;
+    use althing_plan::layout::loads::PendingLoads;
+
+    let claim =
+        json!({"pool": "p", "namespace": "blue", "namespaceUID": "n", "name": "etcd", "uid": "c", "graceSeconds": 0});
+    let cluster = json!({
+        "apiVersion": "althing.dev/v1alpha1", "kind": "RaftCluster", "metadata": {"name": "orders"},
+        "spec": {"version": "0.2.0", "storage": {"size": "1Gi"}},
+    });
+    let cluster = serde_json::from_value(cluster).unwrap();
+    for (claim, had, standing, frees) in [
+        (&claim, None, NameStanding::Free, true),
+        (&claim, Some("c1-2"), NameStanding::Free, false),
+        (&claim, None, NameStanding::Peer("next".to_owned()), false),
+        (&Value::Null, None, NameStanding::Free, false),
+    ] {
+        let raw = json!({
+            "apiVersion": "althing.dev/v1alpha1", "kind": "ShardLayout", "metadata": {"name": "audit", "namespace": "shop"},
+            "spec": {"clusterRef": {"name": "orders"}, "keyspace": "audit", "claimRef": claim},
+        });
+        let mut raw: ShardLayout = serde_json::from_value(raw).unwrap();
+        raw.status.get_or_insert_default().tenant_uid = had.map(str::to_owned);
+        let mut observed = seen(vec![], vec![]);
+        observed.tenant.departure = Some(Departure {
+            uid: "c1-2".to_owned(),
+            phase: DeparturePhase::Moved,
+            ..Departure::default()
+        });
+        let report = NameReport {
+            standing,
+            standby: None,
+        };
+        let loads = PendingLoads {
+            verdict: Some(NameVerdict::new(&cluster, "audit", report, &raw.metadata)),
+            ..PendingLoads::default()
+        };
+        let decided = decide(
+            &raw,
+            &ValidatedLayout::try_from(&raw).unwrap(),
+            &observed,
+            &loads,
+            Timestamp::now(),
+        );
+        let step = decided.tenant_step.map(|step| (step.uid, step.grace_seconds));
+        assert_eq!(step, frees.then(|| ("c1-2".to_owned(), Some(0))), "{:?}", decided.plan);
+    }
+}

@@ -128,6 +128,11 @@ impl NameVerdict {
         matches!(self.standing, NameStanding::Elsewhere(_))
     }
 
+    /// Whether no cluster has a tenant of this name.
+    pub(crate) fn is_free(&self) -> bool {
+        self.standing == NameStanding::Free
+    }
+
     /// Why no restore or import may begin. Its order may have stayed in Git, so it counts only where the location has no tenant for it.
     #[must_use]
     pub fn order_obstacle(&self) -> Option<Obstacle> {

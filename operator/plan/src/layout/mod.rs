@@ -14,7 +14,6 @@ mod request;
 pub mod tenant;
 
 use crate::Reason;
-use crate::backup::homes::NameVerdict;
 use althing_admin::tenant_status::TenantStatus;
 use althing_admin::{KeyspaceAccess, KeyspaceRequest, KeyspaceState, KeyspaceStatus, LayoutStatus};
 use althing_crds::names::DEFAULT_KEYSPACE;
@@ -194,8 +193,7 @@ pub fn decide(
 ) -> LayoutDecision {
     let mut planned = plan(desired, observed);
     let restore = loads::await_keys(layout, observed, loads, &mut planned);
-    let is_standby = loads.verdict.as_ref().is_some_and(NameVerdict::is_standby);
-    let (plan, tenant_step) = Binding::new(layout, observed).plan(planned, is_standby, now);
+    let (plan, tenant_step) = Binding::new(layout, observed).plan(planned, loads.verdict.as_ref(), now);
     LayoutDecision {
         tenant_step,
         plan,

@@ -8,6 +8,7 @@ use k8s_openapi::jiff::Timestamp;
 
 use super::{LayoutObserved, LayoutPlan, LayoutStep, ObservedMap, Obstacle, access, ownership};
 use crate::Reason;
+use crate::backup::homes::NameVerdict;
 use crate::cluster::space::within_hours;
 
 /// Long enough for a mistake to be noticed after a weekend or a short holiday.
@@ -140,24 +141,44 @@ impl<'a> Binding<'a> {
     pub(super) fn plan(
         &self,
         planned: LayoutPlan,
-        is_standby: bool,
+        verdict: Option<&NameVerdict>,
         now: Timestamp,
     ) -> (LayoutPlan, Option<TenantStep>) {
         if self.layout.metadata.deletion_timestamp.is_some() {
-            return self.deletion(planned, is_standby);
+            return self.deletion(planned, verdict.is_some_and(NameVerdict::is_standby));
         }
         let is_finalizer = |step: &LayoutStep| matches!(step, LayoutStep::AddFinalizer | LayoutStep::RemoveFinalizer);
         if planned.obstacle.is_some() {
             return (planned, None);
         }
         let (mut bound, step) = self
-            .declaration(&planned, now)
+            .release_of_name(verdict)
+            .or_else(|| self.declaration(&planned, now))
             .unwrap_or_else(|| (planned.clone(), None));
         if planned.steps.iter().any(|(step, _)| is_finalizer(step)) {
             bound.steps = planned.steps;
             return (bound, None);
         }
         (bound, step)
+    }
+
+    /// Frees the name for a new claim, whose owner cannot do that, if the tenant that has moved away is purged at its last home.
+    fn release_of_name(&self, verdict: Option<&NameVerdict>) -> Option<(LayoutPlan, Option<TenantStep>)> {
+        let (spec, left) = (&self.layout.spec, self.observed.tenant.departure.as_ref()?);
+        let has_had_tenant = self
+            .layout
+            .status
+            .as_ref()
+            .is_some_and(|status| status.tenant_uid.is_some());
+        let is_new_claim = spec.claim_ref.is_some() && spec.tenant_uid.is_none() && !has_had_tenant;
+        (is_new_claim && left.phase == DeparturePhase::Moved && verdict?.is_free()).then(|| {
+            let step = TenantStep {
+                uid: left.uid.clone(),
+                grace_seconds: Some(0),
+            };
+            let message = format!("tenant {}, which had its name, is being forgotten", left.uid);
+            (LayoutPlan::obstacle(Reason::Dropping, message, false), Some(step))
+        })
     }
 
     /// `None` if the plan stands.
