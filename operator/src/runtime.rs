@@ -1,5 +1,6 @@
 //! What runs the controllers: leader election, queues, watches, probes and telemetry.
 
+pub(crate) mod due_objects;
 pub(crate) mod fair_queue;
 pub(crate) mod health;
 pub(crate) mod installation;

@@ -8,9 +8,9 @@ use kube::ResourceExt;
 use kube::core::PartialObjectMeta;
 use kube::runtime::watcher::Event;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::watch;
 
 use crate::cluster::apply::namespace_of;
+use crate::runtime::due_objects::DueObjects;
 
 /// Namespace and name.
 type ObjectName = (String, String);
@@ -19,7 +19,8 @@ type ObjectName = (String, String);
 #[derive(Default)]
 pub(crate) struct SecretWatch {
     layouts: Mutex<BTreeMap<ObjectName, Interest>>,
-    changes: watch::Sender<()>,
+    /// A Secret and its layout can have different controllers.
+    pub(crate) due: DueObjects,
 }
 
 #[derive(Default)]
@@ -27,8 +28,6 @@ struct Interest {
     secrets: BTreeSet<ObjectName>,
     /// Since the layout's last reconciliation began.
     has_changed: bool,
-    /// Its controller has not heard of that yet.
-    is_due: bool,
 }
 
 impl SecretWatch {
@@ -58,15 +57,6 @@ impl SecretWatch {
             .is_some_and(|before| before.has_changed)
     }
 
-    /// Has a layout reconciled now.
-    pub(crate) fn wake(&self, namespace: &str, layout: &str) {
-        self.layouts()
-            .entry((namespace.to_owned(), layout.to_owned()))
-            .or_default()
-            .is_due = true;
-        self.changes.send_replace(());
-    }
-
     pub(crate) fn forget(&self, namespace: &str, layout: &str) {
         self.layouts().remove(&(namespace.to_owned(), layout.to_owned()));
     }
@@ -79,29 +69,16 @@ impl SecretWatch {
             Event::InitDone => None,
             Event::Init | Event::InitApply(_) => return,
         };
-        for interest in self.layouts().values_mut() {
+        for ((namespace, layout), interest) in self.layouts().iter_mut() {
             let is_concerned = match &changed {
                 Some(secret) => interest.secrets.contains(secret),
                 None => interest.secrets.iter().any(|secret| is_within(secret, scope)),
             };
             if is_concerned {
-                (interest.has_changed, interest.is_due) = (true, true);
-                self.changes.send_replace(());
+                interest.has_changed = true;
+                self.due.wake(namespace, layout);
             }
         }
-    }
-
-    /// Signals when [`Self::take_due`] may have something. A Secret and its layout can have different controllers.
-    pub(crate) fn subscribe(&self) -> watch::Receiver<()> {
-        self.changes.subscribe()
-    }
-
-    pub(crate) fn take_due(&self, scope: Option<&str>) -> Vec<ObjectName> {
-        let mut layouts = self.layouts();
-        let own = layouts.iter_mut().filter(|(layout, _)| is_within(layout, scope));
-        own.filter_map(|(layout, interest)| std::mem::take(&mut interest.is_due).then_some(layout))
-            .cloned()
-            .collect()
     }
 }
 

@@ -21,7 +21,7 @@ use althing_plan::layout::{ClusterSeen, ObservedMap};
 use althing_plan::status::conditions;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
+use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 use kube::{Api, Resource, ResourceExt};
@@ -386,10 +386,8 @@ fn tested_keyspace<'a>(
 }
 
 async fn list<K: Run>(context: &Context, namespace: &str) -> Result<Vec<K>, Error> {
-    let objects: Api<DeserializeGuard<K>> = Api::namespaced(context.client.clone(), namespace);
-    let listed = objects.list(&ListParams::default()).await;
-    let listed = listed.map_err(Error::kube(format!("list each {}", K::KIND)))?;
-    Ok(listed.items.into_iter().filter_map(|run| run.0.ok()).collect())
+    let listed = crate::runtime::run::list::<K>(context, namespace).await?;
+    Ok(listed.into_values().flatten().collect())
 }
 
 /// The backups or tests that the schedule has made. A person may have copied one with its label, so the owner decides.

@@ -18,15 +18,16 @@ use crate::error::Error;
 /// The annotation with the names of the entries that were delivered last. The Secret's other entries are its owner's.
 const ANNOTATION_DELIVERED: &str = "althing.dev/delivered-entries";
 
+fn consents(secret: &Secret, from: &str) -> bool {
+    let layout = secret.annotations().get(names::ANNOTATION_ACCEPT_FROM);
+    layout.is_some_and(|layout| layout == from)
+}
+
 /// `None` also without its consent, so that a layout cannot find out which Secrets another namespace has.
 async fn consenting(secrets: &Api<Secret>, from: &str, to: &SecretDelivery) -> Result<Option<Secret>, Error> {
     let found = secrets.get_opt(&to.secret_name).await;
     let found = found.map_err(Error::kube(format!("read Secret {}/{}", to.namespace, to.secret_name)))?;
-    let consents = |secret: &Secret| {
-        let layout = secret.annotations().get(names::ANNOTATION_ACCEPT_FROM);
-        layout.is_some_and(|layout| layout == from)
-    };
-    Ok(found.filter(consents))
+    Ok(found.filter(|found| consents(found, from)))
 }
 
 /// Whether a Secret has a tenant's credentials already. A UID can be guessed, so it counts only without TLS.
@@ -46,14 +47,14 @@ pub(super) async fn has_received(
     }))
 }
 
-/// Creates the Secret of a layout's claim, unless it is there. Only the claim of the recorded UID gets it: anybody who creates the
-/// namespace again could write the annotation. The inner error is as for [`deliver`].
-pub(super) async fn provide(
+/// Finds or creates the Secret of a layout's claim. Only the claim of the recorded UID gets it: anybody who creates the namespace again
+/// could write the annotation. The inner error is as for [`deliver`].
+async fn provide(
     context: &Context,
     (from, bound): (&str, &ClaimRef),
     to: &SecretDelivery,
     entries: &BTreeMap<String, ByteString>,
-) -> Result<Result<(), String>, Error> {
+) -> Result<Result<Secret, String>, Error> {
     let (namespace, name) = (&bound.namespace, &to.secret_name);
     let claims: Api<KeyspaceClaim> = Api::namespaced(context.client.clone(), namespace);
     let claim = claims.get_metadata_opt(&bound.name).await;
@@ -67,12 +68,8 @@ pub(super) async fn provide(
     };
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
     let failed = || Error::kube(format!("create Secret {namespace}/{name}"));
-    if let Some(found) = secrets.get_metadata_opt(name).await.map_err(failed())? {
-        let consents = found
-            .annotations()
-            .get(names::ANNOTATION_ACCEPT_FROM)
-            .is_some_and(|layout| layout == from);
-        return Ok(consents.then_some(()).ok_or_else(|| {
+    if let Some(found) = secrets.get_opt(name).await.map_err(failed())? {
+        return Ok(Some(found).filter(|found| consents(found, from)).ok_or_else(|| {
             format!("namespace {namespace} has another Secret {name}; delete that, or choose another spec.secretName in the claim")
         }));
     }
@@ -86,28 +83,32 @@ pub(super) async fn provide(
         data: Some(entries.clone()),
         ..Secret::default()
     };
-    secrets
-        .create(&PostParams::default(), &secret)
-        .await
-        .map_err(failed())?;
-    Ok(Ok(()))
+    let created = secrets.create(&PostParams::default(), &secret).await;
+    created.map(Ok).map_err(failed())
 }
 
 /// `from` is the layout, as `namespace/name`. The inner error says what a person has to do.
 pub(super) async fn deliver(
     context: &Context,
-    from: &str,
+    (from, claim): (&str, Option<&ClaimRef>),
     tenant: Option<&str>,
     to: &SecretDelivery,
     entries: &BTreeMap<String, ByteString>,
 ) -> Result<Result<(), String>, Error> {
     let (namespace, name) = (&to.namespace, &to.secret_name);
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
-    let Some(found) = consenting(&secrets, from, to).await? else {
-        return Ok(Err(format!(
-            "spec.deliverTo needs a Secret {name} in namespace {namespace} with the annotation {}: {from}",
-            names::ANNOTATION_ACCEPT_FROM
-        )));
+    let found = match claim.filter(|claim| claim.namespace == *namespace) {
+        Some(claim) => provide(context, (from, claim), to, entries).await?,
+        None => consenting(&secrets, from, to).await?.ok_or_else(|| {
+            format!(
+                "spec.deliverTo needs a Secret {name} in namespace {namespace} with the annotation {}: {from}",
+                names::ANNOTATION_ACCEPT_FROM
+            )
+        }),
+    };
+    let found = match found {
+        Ok(found) => found,
+        Err(why) => return Ok(Err(why)),
     };
     let has = |(key, value): (&String, &ByteString)| found.data.as_ref().and_then(|data| data.get(key)) == Some(value);
     let (is_current, bound) = (

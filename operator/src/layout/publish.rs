@@ -266,16 +266,7 @@ impl LayoutTurn<'_> {
             let outcome = match entries {
                 Some(entries) => {
                     let entries = entries.into_iter().flatten().collect();
-                    let provided = match claim.filter(|claim| claim.namespace == target.namespace) {
-                        Some(claim) => delivery::provide(self.context, (&from, claim), target, &entries).await,
-                        None => Ok(Ok(())),
-                    };
-                    match provided {
-                        Ok(Ok(())) => {
-                            delivery::deliver(self.context, &from, self.binding().uid(), target, &entries).await
-                        }
-                        refused => refused,
-                    }
+                    delivery::deliver(self.context, (&from, claim), self.binding().uid(), target, &entries).await
                 }
                 None => Ok(Err(format!(
                     "a platform in spec.deliverTo needs TLS, and spec.tls.mode of RaftCluster {} is Disabled",

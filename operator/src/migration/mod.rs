@@ -450,7 +450,7 @@ impl<'a> MigrationTurn<'a> {
             format!("{namespace}/{layout}"),
             [source.name.clone(), target.name.clone()],
         );
-        self.context.secret_watch.wake(&namespace, layout);
+        self.context.secret_watch.due.wake(&namespace, layout);
     }
 
     fn key(&self) -> String {

@@ -6,38 +6,17 @@ use std::sync::Arc;
 use althing_crds::{KeyspaceClaim, KeyspaceMigration, RaftCluster, RaftClusterPool, ShardLayout, names};
 use futures::{Stream, StreamExt};
 use kube::core::DeserializeGuard;
-use kube::runtime::controller::{self, Controller};
-use kube::runtime::reflector::{ObjectRef, Store};
+use kube::runtime::controller;
+use kube::runtime::reflector::ObjectRef;
 use kube::runtime::watcher::Event;
-use kube::runtime::{WatchStreamExt, predicates, reflector, watcher};
+use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Resource, ResourceExt};
 
 use super::{claim, fleet};
 use crate::context::Context;
 use crate::runtime::health::Health;
-use crate::runtime::run::{CONTROLLER_RETRY, WATCH_RETRY, api, ended, fairly};
+use crate::runtime::run::{CONTROLLER_RETRY, WATCH_RETRY, api, ended, fairly, on_edits};
 use crate::runtime::turn;
-
-/// A controller that an object's own status does not start. `note` gets each event first.
-fn on_edits<K>(
-    context: &Context,
-    scope: Option<&str>,
-    mut note: impl FnMut(&Event<DeserializeGuard<K>>) + Send + 'static,
-) -> (Controller<DeserializeGuard<K>>, Store<DeserializeGuard<K>>)
-where
-    K: Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>,
-    K: Clone + std::fmt::Debug + serde::de::DeserializeOwned + Send + Sync + 'static,
-{
-    let (objects, writer) = reflector::store();
-    let events = watcher(api(context, scope), watcher::Config::default()).backoff(WATCH_RETRY);
-    let edits = events
-        .reflect(writer)
-        .inspect(move |event| event.iter().for_each(&mut note));
-    let edits = edits
-        .applied_objects()
-        .predicate_filter(predicates::generation, Default::default());
-    (Controller::for_stream(edits, objects.clone()), objects)
-}
 
 fn pool_of<K: ResourceExt>(object: K) -> Option<ObjectRef<DeserializeGuard<RaftClusterPool>>> {
     Some(ObjectRef::new(object.labels().get(names::LABEL_POOL)?).within(&object.namespace()?))

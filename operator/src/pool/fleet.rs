@@ -1,7 +1,6 @@
 //! Reconciles a `RaftClusterPool`. It lists its clusters and migrations anew each time, so that it never creates one twice.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,17 +12,15 @@ use althing_plan::layout::Obstacle;
 use althing_plan::pool::conditions;
 use althing_plan::pool::fleet::{PoolPlan, PoolStep, PoolSurroundings, plan};
 use althing_plan::pool::release::{ClaimSighting, LayoutChange, drop_standby, tend};
-use althing_plan::pool::view::{ClusterHealth, PoolCluster, PoolMove, PoolView};
+use althing_plan::pool::view::{PoolCluster, PoolMove, PoolView};
 use althing_plan::{Reason, status};
-use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{ListParams, Patch, PatchParams, PostParams};
+use kube::api::{Patch, PatchParams, PostParams};
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 use kube::{Api, Resource, ResourceExt};
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::state::{ALL, PoolSnapshot};
@@ -34,6 +31,7 @@ use crate::cluster::apply::namespace_of;
 use crate::context::Context;
 use crate::error::{Error, is_forbidden};
 use crate::events;
+use crate::runtime::run::list;
 use crate::runtime::{installation, turn};
 
 /// Owns the template's fields of a cluster, so that one which leaves the template leaves the cluster too.
@@ -59,17 +57,6 @@ pub(crate) async fn reconcile(
         }
     })
     .await
-}
-
-/// By their names. One that this operator cannot read is `None`.
-async fn list<K>(context: &Context, namespace: &str) -> Result<BTreeMap<String, Option<K>>, Error>
-where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
-{
-    let listed = api::<DeserializeGuard<K>>(context, namespace);
-    let listed = listed.list(&ListParams::default()).await;
-    let listed = listed.map_err(Error::kube(format!("list each {}", K::kind(&()))))?;
-    Ok(listed.into_iter().map(|one| (one.name_any(), one.0.ok())).collect())
 }
 
 struct PoolTurn<'a> {
@@ -147,21 +134,15 @@ async fn keep(context: &Context, pool: &RaftClusterPool) -> Result<Action, Error
             break;
         }
     }
-    let silent = clusters.values().any(|one| one.health == ClusterHealth::Silent);
-    let room = planned
-        .status
-        .clusters
-        .iter()
-        .map(|one| (&one.name, &one.closed, one.quota_bytes_max - one.quota_bytes));
     let new = PoolSnapshot {
         version: (pool.uid(), pool.metadata.generation),
-        offer: format!("{silent} {:?}", Vec::from_iter(room)),
+        loads: planned.status.clusters.clone(),
         clusters,
         moves,
     };
     let old = snapshot.as_ref();
     let is_edited = old.is_none_or(|old| old.version != new.version);
-    if is_edited || old.is_some_and(|old| old.offer != new.offer) {
+    if is_edited || old.is_some_and(|old| new.may_offer_more_than(old)) {
         context
             .pools
             .wake_claims(&turn.namespace, &name, |claim| is_edited || claim.waits_for_room);
@@ -203,7 +184,7 @@ async fn report(context: &Context, pool: &RaftClusterPool, planned: PoolPlan) ->
 impl PoolTurn<'_> {
     /// Returns whether it has changed anything. `moves` gets a migration that it creates.
     async fn take(&self, step: &PoolStep, moves: &mut Vec<PoolMove>) -> Result<bool, Error> {
-        let (context, hash) = (self.context, self.pool.spec.template_hash());
+        let context = self.context;
         let (word, note) = match step {
             PoolStep::Tend(layout) => return self.change(layout, async |layout| self.tend(layout).await).await,
             PoolStep::DropStandby(layout) => return self.change(layout, async |layout| Ok(drop_standby(layout))).await,
@@ -218,7 +199,7 @@ impl PoolTurn<'_> {
                 ("ApplyTemplate", format!("give RaftCluster {name} the template"))
             }
             PoolStep::Adopt(name) => {
-                let annotations = json!({names::ANNOTATION_POOL_TEMPLATE: hash});
+                let annotations = json!({names::ANNOTATION_POOL_TEMPLATE: self.pool.spec.template_hash()});
                 self.patch(name, json!({"metadata": {"annotations": annotations}}))
                     .await?;
                 (

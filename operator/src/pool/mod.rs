@@ -2,7 +2,6 @@
 
 pub(crate) mod claim;
 pub(crate) mod controllers;
-mod due;
 pub(crate) mod fleet;
 mod state;
 

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use althing_crds::{KeyspaceClaim, ShardLayout};
+use althing_crds::{KeyspaceClaim, PoolClusterStatus, ShardLayout};
 use althing_plan::Reason;
 use althing_plan::pool::claim::WAITING_FOR_ROOM;
-use althing_plan::pool::view::{PoolCluster, PoolMove, PoolTenant};
+use althing_plan::pool::view::{ClusterHealth, PoolCluster, PoolMove, PoolTenant};
 use kube::core::DeserializeGuard;
 use parking_lot::Mutex;
 
-use super::due::DueObjects;
+use crate::runtime::due_objects::DueObjects;
 use crate::runtime::watch_store::{Summary, WatchStore};
 
 /// The layouts and claims of a namespace are stored as one group.
@@ -22,8 +22,21 @@ pub(super) struct PoolSnapshot {
     pub(super) version: (Option<String>, Option<i64>),
     pub(super) clusters: BTreeMap<String, PoolCluster>,
     pub(super) moves: Vec<PoolMove>,
-    /// What its claims have seen of all this when they were last woken.
-    pub(super) offer: String,
+    pub(super) loads: Vec<PoolClusterStatus>,
+}
+
+impl PoolSnapshot {
+    /// Whether a claim that waits for room may get another answer now. A new tenant alone wakes none.
+    pub(super) fn may_offer_more_than(&self, old: &Self) -> bool {
+        let is_silent = |pool: &Self| pool.clusters.values().any(|one| one.health == ClusterHealth::Silent);
+        let room = |load: &PoolClusterStatus| load.quota_bytes_max - load.quota_bytes;
+        let differs = |(new, old): (&PoolClusterStatus, &PoolClusterStatus)| {
+            (&new.name, &new.closed) != (&old.name, &old.closed) || room(new) > room(old) || new.tenants < old.tenants
+        };
+        is_silent(self) != is_silent(old)
+            || self.loads.len() != old.loads.len()
+            || self.loads.iter().zip(&old.loads).any(differs)
+    }
 }
 
 /// Whoever holds it may place a tenant, or take room away. `None` before the pool's first reconciliation.

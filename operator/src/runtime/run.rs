@@ -16,10 +16,10 @@ use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, 
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::api::{ApiResource, DynamicObject};
+use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::core::{DeserializeGuard, NamespaceResourceScope, PartialObjectMeta};
 use kube::runtime::controller::{self, Controller};
-use kube::runtime::reflector::ObjectRef;
+use kube::runtime::reflector::{ObjectRef, Store};
 use kube::runtime::utils::Backoff;
 use kube::runtime::{WatchStreamExt, predicates, reflector, watcher};
 use kube::{Api, Client, Resource, ResourceExt};
@@ -219,6 +219,38 @@ where
     }
 }
 
+/// Lists objects anew, by their names. One that this operator cannot read is `None`.
+pub(crate) async fn list<K>(context: &Context, namespace: &str) -> Result<BTreeMap<String, Option<K>>, Error>
+where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
+{
+    let listed = api::<DeserializeGuard<K>>(context, Some(namespace));
+    let listed = listed.list(&ListParams::default()).await;
+    let listed = listed.map_err(Error::kube(format!("list each {}", K::kind(&()))))?;
+    Ok(listed.into_iter().map(|one| (one.name_any(), one.0.ok())).collect())
+}
+
+/// A controller that an object's own status does not start; its deletion does. `note` gets each event first.
+pub(crate) fn on_edits<K>(
+    context: &Context,
+    scope: Option<&str>,
+    mut note: impl FnMut(&watcher::Event<DeserializeGuard<K>>) + Send + 'static,
+) -> (Controller<DeserializeGuard<K>>, Store<DeserializeGuard<K>>)
+where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
+    K: Clone + Debug + DeserializeOwned + Send + Sync + 'static,
+{
+    let (objects, writer) = reflector::store();
+    let events = watcher(api(context, scope), watcher::Config::default()).backoff(WATCH_RETRY);
+    let edits = events
+        .reflect(writer)
+        .inspect(move |event| event.iter().for_each(&mut note));
+    let edits = edits
+        .applied_objects()
+        .predicate_filter(predicates::generation, Default::default());
+    (Controller::for_stream(edits, objects.clone()), objects)
+}
+
 /// Has reconciliations wait in a [`FairQueue`]. `cluster` names an object's cluster.
 pub(crate) fn fairly<K, F>(
     cluster: fn(&K) -> String,
@@ -388,19 +420,6 @@ fn secrets(
     })
 }
 
-/// Yields the layouts of which a Secret has changed.
-fn due_layouts(
-    context: &Arc<Context>,
-    scope: Option<&str>,
-) -> impl Stream<Item = ObjectRef<DeserializeGuard<ShardLayout>>> + Send + use<> {
-    let (context, scope) = (Arc::clone(context), scope.map(str::to_owned));
-    let signals = futures::stream::unfold(context.secret_watch.subscribe(), |mut changes| async move {
-        changes.changed().await.ok().map(|()| ((), changes))
-    });
-    let due = signals.flat_map(move |()| futures::stream::iter(context.secret_watch.take_due(scope.as_deref())));
-    due.map(|(namespace, name)| ObjectRef::new(&name).within(&namespace))
-}
-
 /// Watches one kind of a cluster's objects. `applied`: the operator applies this kind, and does so again after a
 /// change.
 fn watched<K>(
@@ -459,7 +478,7 @@ async fn layouts(
     // What layouts depend on, by `namespace/cluster`. Other changes, such as most of the status, wait for their next check.
     let followed = Mutex::new(BTreeMap::<String, String>::new());
     controller
-        .reconcile_on(due_layouts(context, scope))
+        .reconcile_on(context.secret_watch.due.of(scope))
         .watches(
             api::<DeserializeGuard<RaftCluster>>(context, scope),
             watcher::Config::default(),
@@ -604,17 +623,9 @@ async fn migrations(
     stopped: impl Future<Output = ()> + Send + Sync + 'static,
 ) {
     let jobs = format!("app.kubernetes.io/component={}", names::COMPONENT_BACKUP);
-    let (objects, writer) = reflector::store();
-    // Each reconciliation writes new figures into the status, which must not cause the next. A deletion raises the generation.
-    let edits = watcher(
-        api::<DeserializeGuard<KeyspaceMigration>>(context, scope),
-        watcher::Config::default(),
-    )
-    .backoff(WATCH_RETRY)
-    .reflect(writer)
-    .applied_objects()
-    .predicate_filter(predicates::generation, Default::default());
-    Controller::for_stream(edits, objects.clone())
+    // Each reconciliation writes new figures into the status, which must not cause the next.
+    let (controller, objects) = on_edits::<KeyspaceMigration>(context, scope, |_| {});
+    controller
         .owns(api::<Job>(context, scope), watcher::Config::default().labels(&jobs))
         .trigger_backoff(CONTROLLER_RETRY)
         .graceful_shutdown_on(stopped)

@@ -28,7 +28,7 @@ async fn a_change_of_a_secret_takes_effect_in_the_next_reconciliation() {
     let before = authorities(&harness, "blue").unwrap();
     harness.remove("secrets", "blue-keyspace");
     harness.reconcile(false).await.unwrap();
-    let due = |scope| harness.context.secret_watch.take_due(Some(scope)).len();
+    let due = |scope| harness.context.secret_watch.due.take(Some(scope)).len();
     assert_eq!(["bank", "shop", "shop"].map(due), [0, 1, 0]);
     rounds(&mut harness, 1).await;
     assert!(!authorities(&harness, "blue").unwrap().contains(&before));
