@@ -9,7 +9,7 @@
 //! time. `watchers`, `leases`, `large` and `tenants` compare both systems by a load generator of our own, `load`.
 //! `apiserver` compares them below a kube-apiserver. `operator` measures the operator, and `why` whether `althing why` names
 //! the right cause. `forecast` judges when members say that they are full, and `alerts` causes the fault of each alert.
-//! [`instructions`] counts what the processor does for fixed work.
+//! [`calls`] compares each call of the API. [`instructions`] counts what the processor does for fixed work.
 //! [`baseline`] compares two builds of the member. [`fleet`] measures tenants of real size, and [`capacity`] how much one member holds.
 //!
 //! [`plan`], [`tool`], [`scrape`], [`report`], [`chart`] and `picture` are pure. [`usage`], [`beside`],
@@ -25,6 +25,7 @@ pub mod backup;
 mod bars;
 pub mod baseline;
 pub mod beside;
+pub mod calls;
 pub mod capacity;
 pub mod chart;
 mod cluster;

@@ -135,17 +135,20 @@ async fn create(client: &Client, cluster: u32, name: String) -> Answer<()> {
         .map(drop)
 }
 
-/// Waits until a layout is Ready at this generation.
-async fn wait_ready(client: &Client, layout: &str, generation: u64) -> Answer<()> {
+/// Waits until an object is Ready at this generation.
+pub(super) async fn wait_ready(client: &Client, object: &str, generation: u64) -> Answer<()> {
     let clock = Clock::start();
-    while clock.now() < READY_LIMIT {
-        let found: Cluster = client.get(layout).await?;
+    loop {
+        let found: Cluster = client.get(object).await?;
         if found.is_ready() && found.ready().is_some_and(|ready| ready.generation == Some(generation)) {
             return Ok(());
         }
+        if clock.now() > READY_LIMIT {
+            let why = found.ready().map_or("it has no status", |ready| &ready.message);
+            return Err(format!("{object} is not Ready: {why}"));
+        }
         sleep(GET_POLL).await;
     }
-    Err(format!("{layout} is not Ready"))
 }
 
 async fn measure(

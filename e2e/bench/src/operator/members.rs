@@ -1,11 +1,13 @@
 //! Stand-ins for members: their admin API as the operator uses it, without logs, keys and clients. All members always
-//! answer, and the first one of each cluster leads.
+//! answer, and the first one of each cluster leads. Its agent has every keyspace at home.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use althing_admin::homes::{HomeReport, NameStanding};
+use althing_admin::tenants::{self, CLOSED_LEVEL, TenantInfo, TenantList, state_id};
 use althing_admin::{
     AddLearnerRequest, BootstrapRequest, KeyspaceRequest, KeyspaceState, KeyspaceStatus, LayoutMember, LayoutStatus,
     Member, MemberList, MemberState, NodeStatus, Partitioning, PeerProgress, RevisionSource, ShardInfo, ShardKind,
@@ -20,16 +22,22 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use serde::Serialize;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpListener;
+use tokio_rustls::TlsAcceptor;
 
 /// Where the operator calls members: `ADMIN_PORT` in `crds/src/names.rs`.
 const ADMIN_PORT: u16 = 2381;
+/// The same for agents: `STATUS_PORT` in `operator/src/backup/job.rs`.
+const AGENT_PORT: u16 = 2382;
 /// Names of clusters begin so.
 const CLUSTER: &str = "bench-";
 /// Each member has an address of its own, from here on. Other benchmarks and tests use other parts of the loopback network.
 const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 64, 0, 0);
 /// Addresses for each cluster: more than a cluster can have members.
 const ADDRESSES: u32 = 16;
+/// The last of them.
+const AGENT: u32 = ADDRESSES - 1;
 /// Simulated Kubernetes nodes. The members of a cluster are on different ones.
 const NODES: u32 = 100;
 
@@ -45,11 +53,20 @@ pub(super) struct Place {
 }
 
 impl Place {
-    /// The member with this name, which is also that of its pod.
+    /// The member or agent with this name, which is also that of its pod.
     pub(super) fn named(name: &str) -> Option<Self> {
         let (cluster, ordinal) = name.strip_prefix(CLUSTER)?.split_once('-')?;
-        let (cluster, ordinal) = (cluster.parse::<u32>().ok()?, ordinal.parse::<u32>().ok()?);
+        let ordinal = if ordinal == "agent" {
+            AGENT
+        } else {
+            ordinal.parse().ok()?
+        };
+        let cluster = cluster.parse().ok()?;
         (ordinal < ADDRESSES).then_some(Self { cluster, ordinal })
+    }
+
+    pub(super) fn is_agent(self) -> bool {
+        self.ordinal == AGENT
     }
 
     fn name(self) -> String {
@@ -92,6 +109,9 @@ impl Group {
     /// A member's answer in JSON; `None` if the operator does not ask that of clusters that are created and then rest.
     fn answer(&mut self, place: Place, method: &Method, path: &str, body: &[u8]) -> Option<Vec<u8>> {
         match (method.as_str(), path) {
+            _ if place.is_agent() => return json(&self.homes()),
+            ("GET", tenants::LIST_PATH) => return json(&self.tenants()),
+            ("POST", path) if path.ends_with("/revocation") => return Some(b"{}".to_vec()),
             ("GET", paths::STATUS) => return json(&self.status(place)),
             ("GET", paths::MEMBERS) => return json(&self.members()),
             ("GET", paths::LAYOUT) => return json(&self.layout()),
@@ -109,7 +129,9 @@ impl Group {
                 let next = u32::try_from(self.keyspaces.len()).ok()? + 1;
                 let entry = self.keyspaces.entry(name.to_owned());
                 entry.or_insert_with(|| (next, KeyspaceRequest::default())).1 = serde_json::from_slice(body).ok()?;
-                return json(&());
+                let (id, request) = &self.keyspaces[name];
+                self.index += 1;
+                return json(&self.keyspace(name, *id, request));
             }
             ("POST", path) => {
                 let (before, after) = paths::PROMOTE.split_once("{id}")?;
@@ -126,6 +148,40 @@ impl Group {
 
     fn all(&self) -> impl Iterator<Item = Place> {
         self.voters.union(&self.learners).copied()
+    }
+
+    fn homes(&self) -> HomeReport {
+        let default = self.id.is_some().then(|| "default".to_owned());
+        let names = self.keyspaces.keys().cloned().chain(default);
+        HomeReport {
+            age_seconds: Some(0),
+            created_at: Some(1),
+            creates_names: true,
+            names: names.map(|name| (name, NameStanding::Here)).collect(),
+            ..HomeReport::default()
+        }
+    }
+
+    fn tenants(&self) -> TenantList {
+        let cluster = self.id.clone().unwrap_or_default();
+        let named = self
+            .keyspaces
+            .iter()
+            .map(|(name, (id, request))| (name.as_str(), *id, request.port));
+        let tenant = |(name, keyspace_id, port): (&str, u32, Option<u16>)| TenantInfo {
+            name: name.to_owned(),
+            uid: state_id(&cluster, keyspace_id),
+            keyspace_id,
+            port,
+            ..TenantInfo::default()
+        };
+        TenantList {
+            version: self.index,
+            level: CLOSED_LEVEL,
+            tenants: named.chain([("default", 0, None)]).map(tenant).collect(),
+            cluster,
+            ..TenantList::default()
+        }
     }
 
     fn status(&self, place: Place) -> NodeStatus {
@@ -262,8 +318,8 @@ impl Group {
             reads: None,
             limits: request.limits,
             loading: false,
-            client_authorities: None,
-            access: None,
+            client_authorities: request.client_authorities.clone(),
+            access: request.access.clone(),
             retention: None,
             history: None,
             inherited_history: None,
@@ -307,20 +363,29 @@ fn json(answer: &impl Serialize) -> Option<Vec<u8>> {
 pub(super) struct Members(Mutex<BTreeMap<u32, Group>>);
 
 impl Members {
-    /// Starts a member, which answers while the runtime runs.
-    pub(super) async fn start(self: &Arc<Self>, place: Place) -> io::Result<()> {
-        let listener = TcpListener::bind((place.address(), ADMIN_PORT)).await?;
+    /// Starts a member or an agent, which answers while the runtime runs.
+    pub(super) async fn start(self: &Arc<Self>, place: Place, tls: Option<TlsAcceptor>) -> io::Result<()> {
+        let port = if place.is_agent() { AGENT_PORT } else { ADMIN_PORT };
+        let listener = TcpListener::bind((place.address(), port)).await?;
         let members = Arc::clone(self);
         tokio::spawn(async move {
             // After an error the member is silent, and the operator reports that.
             while let Ok((socket, _)) = listener.accept().await {
-                tokio::spawn(Arc::clone(&members).serve(place, socket));
+                let (members, tls) = (Arc::clone(&members), tls.clone());
+                tokio::spawn(async move {
+                    let Some(tls) = tls else {
+                        return members.serve(place, socket).await;
+                    };
+                    if let Ok(socket) = tls.accept(socket).await {
+                        members.serve(place, socket).await;
+                    }
+                });
             }
         });
         Ok(())
     }
 
-    async fn serve(self: Arc<Self>, place: Place, socket: TcpStream) {
+    async fn serve(self: Arc<Self>, place: Place, socket: impl AsyncRead + AsyncWrite + Unpin) {
         let service = service_fn(move |request: Request<Incoming>| {
             let members = Arc::clone(&self);
             async move { members.answer(place, request).await }

@@ -1,9 +1,10 @@
 //! Measures what the operator needs for many clusters. The operator and kube-apiserver are real, and so are the definitions
 //! of the chart. `nodes` takes the place of Kubernetes' scheduler and kubelets, and `members` that of the clusters' members.
-//! The members speak plain text, and there are no volumes.
+//! The members speak plain text, but for those of a pool, and there are no volumes.
 //!
 //! [`report`] is pure.
 
+pub mod claims;
 pub(super) mod install;
 pub mod layouts;
 mod members;
@@ -285,11 +286,16 @@ impl Measured {
 
     /// Its requests to the apiserver so far.
     fn requests(&self) -> Result<BTreeMap<String, u64>> {
+        self.requests_where(|_| true)
+    }
+
+    /// Those whose line in the apiserver's log `is_meant`.
+    fn requests_where(&self, is_meant: impl Fn(&str) -> bool) -> Result<BTreeMap<String, u64>> {
         let file = File::open(&self.audit).map_err(Error::io("open", &self.audit))?;
         let mut requests = BTreeMap::new();
         for line in BufReader::new(file).lines() {
             let line = line.map_err(Error::io("read", &self.audit))?;
-            if let Some(request) = report::request(&line) {
+            if let Some(request) = report::request(&line).filter(|_| is_meant(&line)) {
                 *requests.entry(request).or_default() += 1;
             }
         }

@@ -2,6 +2,7 @@
 
 mod backup;
 mod baseline;
+mod calls;
 mod capacity;
 pub(crate) mod flags;
 mod idle;
@@ -48,6 +49,8 @@ const KEPT: Kept = Kept {
 pub(crate) enum Task {
     /// Compare three members of Althing with three of etcd, using etcd's own `benchmark`.
     Etcd(Etcd),
+    /// Compare each call and option of the API with etcd, on a small and a large input, and print the worst ratio first.
+    Calls(calls::Args),
     /// Compare the modes of linearizable reads at five emulated sites.
     Reads(reads::Reads),
     /// Measure what a thousand idle shards cost.
@@ -101,7 +104,8 @@ impl Task {
             | Self::Baseline(_)
             | Self::Rollback(_)
             | Self::Capacity(_) => false,
-            Self::Reads(_)
+            Self::Calls(_)
+            | Self::Reads(_)
             | Self::Idle(_)
             | Self::Profile(_)
             | Self::Shards(_)
@@ -161,6 +165,7 @@ pub(crate) struct Etcd {
 pub(crate) fn run(task: Task) -> Result<()> {
     match task {
         Task::Etcd(args) => etcd(args),
+        Task::Calls(args) => calls::run(args),
         Task::Reads(args) => reads::run(args),
         Task::Idle(args) => idle::run(args),
         Task::Instructions(args) => instructions::run(args),

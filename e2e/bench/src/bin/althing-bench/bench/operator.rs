@@ -24,6 +24,9 @@ pub(crate) struct Operator {
     /// Measure clusters with so many layouts instead, such as 100,1000.
     #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(u32).range(1..=1_000))]
     layouts: Vec<u32>,
+    /// Measure a pool of ten clusters with so many claims instead, such as 100,1000.
+    #[arg(long, value_delimiter = ',', conflicts_with = "layouts", value_parser = clap::value_parser!(u32).range(1..=1_400))]
+    claims: Vec<u32>,
     /// Path of a built althing-operator, instead of building one.
     #[arg(long)]
     operator: Option<PathBuf>,
@@ -46,6 +49,14 @@ pub(super) fn operator(args: Operator) -> Result<()> {
             report.table()
         );
         return finish("operator-layouts", &report, &[], args.out);
+    }
+    if !args.claims.is_empty() {
+        let report = operator::claims::claims(&options, &args.claims)?;
+        println!(
+            "\nClaims, and the operator's requests to kube-apiserver:\n{}\n",
+            report.table()
+        );
+        return finish("operator-claims", &report, &[], args.out);
     }
     let report = operator::operator(&options)?;
     let setting = &report.setting;

@@ -1,0 +1,203 @@
+//! Measures what one more claim costs the operator, among few and among many claims of a pool of ten clusters.
+
+use std::time::Duration;
+
+use althing_harness::apiserver::client::{Answer, Client};
+use althing_harness::error::Result;
+use althing_harness::progress::Step;
+use comfy_table::Table;
+use futures::{StreamExt, TryStreamExt, stream};
+use hyper::Method;
+use serde::Serialize;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::super::load::Clock;
+use super::super::report::{median, mib, table};
+use super::install::RESOURCES;
+use super::layouts::wait_ready;
+use super::nodes::Nodes;
+use super::{CLIENTS, Clusters, Measured, Options, with_operator};
+
+const CLUSTERS: u32 = 10;
+const PER_NAMESPACE: u32 = 10;
+/// The pool's name and namespace. Its clusters get the names that the simulated members expect.
+const POOL: &str = "bench";
+/// Single claims that are added to each number, one in each [`WINDOW`].
+const PROBES: u32 = 5;
+/// Longer than the time between two regular checks of a layout, so that it has all that follows from a claim.
+const WINDOW: Duration = Duration::from_secs(15);
+const READY_LIMIT: Duration = Duration::from_secs(1_200);
+const LIST_POLL: Duration = Duration::from_secs(3);
+
+/// The figures for one number of claims. Those of a further claim are medians.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ClaimFigures {
+    claims: u32,
+    /// For those that were added to the number before.
+    all_ready_seconds: f64,
+    further_ready_seconds: f64,
+    /// Requests that name a further claim, its namespace or its layout.
+    own_requests: f64,
+    /// All requests in the window of a further claim.
+    window_requests: f64,
+    /// The same in a window without one.
+    idle_requests: f64,
+    rss: u64,
+}
+
+/// The whole report.
+#[derive(Clone, Debug, Serialize)]
+pub struct ClaimReport {
+    cores: usize,
+    runs: Vec<ClaimFigures>,
+}
+
+impl ClaimReport {
+    /// A row for each number of claims.
+    pub fn table(&self) -> Table {
+        let header = [
+            "claims",
+            "all Ready s",
+            "one more s",
+            "its requests",
+            "all in its 15 s",
+            "all in idle 15 s",
+            "operator MiB",
+        ];
+        let mut table = table(header, 0..7);
+        for run in &self.runs {
+            table.add_row([
+                run.claims.to_string(),
+                format!("{:.0}", run.all_ready_seconds),
+                format!("{:.1}", run.further_ready_seconds),
+                format!("{:.0}", run.own_requests),
+                format!("{:.0}", run.window_requests),
+                format!("{:.0}", run.idle_requests),
+                format!("{:.0}", mib(run.rss)),
+            ]);
+        }
+        table
+    }
+}
+
+/// Fills one pool to each of these rising numbers of claims, and measures single further ones.
+///
+/// # Errors
+/// A program cannot be built or does not start, or the pool or its claims are not Ready in time.
+pub fn claims(options: &Options, counts: &[u32]) -> Result<ClaimReport> {
+    with_operator(&options.program, |measured, client, runtime| {
+        let step = Step::begin("claims");
+        let all = async {
+            create_pool(client, options.members).await?;
+            let mut runs = Vec::new();
+            for (before, count) in [0].iter().chain(counts).zip(counts) {
+                runs.push(measure(measured, client, *before..*count, &step).await?);
+            }
+            Ok(runs)
+        };
+        let runs = runtime.block_on(async {
+            tokio::select! {
+                why = Nodes::new(client).run() => Err(why),
+                runs = all => runs,
+            }
+        });
+        let runs = runs.map_err(|why| measured.operator.blame(&why))?;
+        step.done();
+        Ok(ClaimReport {
+            cores: std::thread::available_parallelism().map_or(0, usize::from),
+            runs,
+        })
+    })
+}
+
+async fn create(client: &Client, namespace: &str, kind: &str, name: &str, spec: Value) -> Answer<String> {
+    let path = format!("{RESOURCES}/namespaces/{namespace}/{}s", kind.to_lowercase());
+    let body = json!({"apiVersion": "althing.dev/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec});
+    client.call(Method::POST, &path, body.to_string().into()).await?;
+    Ok(format!("{path}/{name}"))
+}
+
+async fn create_pool(client: &Client, members: u32) -> Answer<()> {
+    client.create_namespace(POOL).await?;
+    let template = json!({
+        "members": members, "version": env!("CARGO_PKG_VERSION"), "storage": {"size": "1Ti"},
+        "backup": {"storage": {"s3": {"bucket": "unused", "folder": "unused"}}},
+    });
+    let spec = json!({
+        "template": template, "allowedNamespaces": {"selector": {}}, "tenants": {"perCluster": 150},
+        "minClusters": CLUSTERS, "maxClusters": CLUSTERS,
+    });
+    wait_ready(client, &create(client, POOL, "RaftClusterPool", POOL, spec).await?, 1).await
+}
+
+/// Returns its path.
+async fn claim(client: &Client, namespace: &str, name: &str) -> Answer<String> {
+    let spec = json!({"poolRef": {"namespace": POOL, "name": POOL}});
+    create(client, namespace, "KeyspaceClaim", name, spec).await
+}
+
+async fn fill(client: &Client, numbers: std::ops::Range<u32>, step: &Step) -> Answer<()> {
+    let (clock, namespace) = (Clock::start(), |number: u32| format!("team-{}", number / PER_NAMESPACE));
+    for number in numbers.clone().filter(|number| number.is_multiple_of(PER_NAMESPACE)) {
+        client.create_namespace(&namespace(number)).await?;
+    }
+    let claims =
+        stream::iter(numbers).map(async |number| claim(client, &namespace(number), &format!("t{number}")).await);
+    claims.buffer_unordered(CLIENTS).try_collect::<Vec<_>>().await?;
+    loop {
+        sleep(LIST_POLL).await;
+        let list: Clusters = client
+            .get(&format!("{RESOURCES}/keyspaceclaims?resourceVersion=0"))
+            .await?;
+        let waiting = Vec::from_iter(list.items.iter().filter(|claim| !claim.is_ready()));
+        let Some(first) = waiting.first() else { return Ok(()) };
+        let why = first.ready().map_or("it has no status", |ready| &ready.message);
+        step.note(format!("{} are not Ready: {why}", waiting.len()));
+        if clock.now() > READY_LIMIT {
+            return Err(format!("{} claims are not Ready: {why}", waiting.len()));
+        }
+    }
+}
+
+async fn measure(
+    measured: &Measured,
+    client: &Client,
+    numbers: std::ops::Range<u32>,
+    step: &Step,
+) -> Answer<ClaimFigures> {
+    let (clock, claims) = (Clock::start(), numbers.end);
+    fill(client, numbers, step).await?;
+    let all_ready_seconds = clock.now().as_secs_f64();
+    let count = |word: &str| {
+        let requests = measured.requests_where(|line| line.contains(word));
+        Ok::<_, String>(requests.map_err(|error| error.to_string())?.values().sum::<u64>() as f64)
+    };
+    sleep(WINDOW * 2).await;
+    let (mut ready, mut own, mut window, mut idle) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    for probe in 0..PROBES {
+        let namespace = format!("further-{claims}-{probe}");
+        client.create_namespace(&namespace).await?;
+        let (before, clock) = (count("")?, Clock::start());
+        wait_ready(client, &claim(client, &namespace, "etcd").await?, 1).await?;
+        ready.push(clock.now().as_secs_f64());
+        sleep(WINDOW.saturating_sub(clock.now())).await;
+        let after = count("")?;
+        own.push(count(&namespace)?);
+        sleep(WINDOW).await;
+        window.push(after - before);
+        idle.push(count("")? - after);
+    }
+    let [further_ready_seconds, own_requests, window_requests, idle_requests] =
+        [ready, own, window, idle].map(|values| median(values).expect("invariant: there are probes"));
+    Ok(ClaimFigures {
+        claims,
+        all_ready_seconds,
+        further_ready_seconds,
+        own_requests,
+        window_requests,
+        idle_requests,
+        rss: measured.sample().map_err(|error| error.to_string())?.rss,
+    })
+}
