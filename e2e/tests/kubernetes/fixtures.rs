@@ -299,6 +299,16 @@ impl<'a> Cluster<'a> {
         .unwrap()
     }
 
+    /// Returns an object's status when its condition `Ready` has this reason for its present spec.
+    pub(crate) fn wait_reason(&self, object: &str, reason: &str) -> Value {
+        self.wait_object(object, reason, |found| {
+            let ready = condition_of(found, "Ready");
+            let is_current = found["status"]["observedGeneration"] == found["metadata"]["generation"];
+            let has_it = is_current && ready.as_ref().is_some_and(|(_, its, _)| its == reason);
+            has_it.then(|| found["status"].clone()).ok_or(format!("{ready:?}"))
+        })
+    }
+
     pub(crate) fn status(&self) -> Value {
         self.testbed
             .get(&["raftcluster", &self.name, "--namespace", &self.namespace])

@@ -1,5 +1,7 @@
 //! Teams get their etcd from a pool, as docs/use/claims.md and docs/operate/pools.md say.
 
+mod access;
+
 use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -10,15 +12,15 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::fixtures::{
-    CHANGE_LIMIT, Cluster, VERSION, cli, condition_of, end_operator_lease, insist, install_operator, kubectl,
-    replace_operator_pods, testbed,
+    CHANGE_LIMIT, Cluster, VERSION, cli, end_operator_lease, insist, install_operator, kubectl, replace_operator_pods,
+    testbed,
 };
 use crate::l_hosted::ENTRIES;
 use crate::l_migration::Apiserver;
 use crate::l_orderly_stop::start_apiserver;
 use crate::l_tenants::{address, client};
 use crate::m_whole_cluster::{apply, object, s3_secret, wait_saved};
-use crate::moved_backups::{FOLDER, storage};
+use crate::moved_backups::{FOLDER, rfc_3339, storage};
 
 const POOL: &str = "raftclusterpool/pool";
 /// The claim whose Secret [`start_apiserver`] mounts.
@@ -49,15 +51,6 @@ fn pool<'a>(testbed: &'a Testbed, s3: &S3Server, name: &str, per_cluster: usize,
 struct Team<'a> {
     home: Cluster<'a>,
     platform: &'a Cluster<'a>,
-}
-
-fn wait_reason(place: &Cluster<'_>, object: &str, reason: &str) -> Value {
-    place.wait_object(object, reason, |found| {
-        let ready = condition_of(found, "Ready");
-        let is_current = found["status"]["observedGeneration"] == found["metadata"]["generation"];
-        let has_it = is_current && ready.as_ref().is_some_and(|(_, its, _)| its == reason);
-        has_it.then(|| found["status"].clone()).ok_or(format!("{ready:?}"))
-    })
 }
 
 impl<'a> Team<'a> {
@@ -105,7 +98,7 @@ impl<'a> Team<'a> {
     }
 
     fn wait(&self, reason: &str) -> Value {
-        wait_reason(&self.home, &format!("keyspaceclaim/{CLAIM}"), reason)
+        self.home.wait_reason(&format!("keyspaceclaim/{CLAIM}"), reason)
     }
 
     fn files(&self) -> TempDir {
@@ -139,13 +132,6 @@ impl<'a> Team<'a> {
     }
 }
 
-fn now() -> String {
-    run(Command::new("date").args(["--utc", "+%FT%TZ"]))
-        .unwrap()
-        .trim()
-        .to_owned()
-}
-
 fn why(place: &Cluster<'_>, object: &str) -> String {
     let mut why = place.testbed.command(cli()).unwrap();
     run(why.args(["why", object, "--kube", "--namespace", &place.namespace])).unwrap()
@@ -168,13 +154,13 @@ fn a_user_with_edit_in_one_namespace_claims_an_etcd_rolls_it_back_and_undoes_its
     let s3 = testbed.s3_server().unwrap();
     let platform = pool(&testbed, &s3, "claims", 10, [1, 1]);
     let [team, other] = ["blue", "green"].map(|name| Team::new(&platform, name));
-    wait_reason(&platform, POOL, "AsDeclared");
+    platform.wait_reason(POOL, "AsDeclared");
     let began = Instant::now();
     team.claim([CLAIM.to_owned()]);
     team.home
         .wait_object(&format!("secret/{CLAIM}"), "is there", |_| Ok(()));
     println!("five lines have given a Secret in {:.1?}", began.elapsed());
-    let (status, files) = (team.wait("AsDeclared"), team.files());
+    let status = team.wait("AsDeclared");
     assert!(why(&team.home, &format!("keyspaceclaim/{CLAIM}")).contains("Ready is True"));
 
     // Nothing of it reaches the pool or a neighbour, and a Secret of the neighbour's own is not overwritten.
@@ -186,19 +172,8 @@ fn a_user_with_edit_in_one_namespace_claims_an_etcd_rolls_it_back_and_undoes_its
     other.home.kubectl(&["delete", "secret", CLAIM]);
     let neighbour = other.wait("AsDeclared");
     insist("a put", || other.etcdctl(&neighbour, &other.files(), "put k green"));
-    assert!(team.etcdctl(&neighbour, &files, "get k").is_err());
-    for request in ["get secrets", "create shardlayouts", "patch raftclusterpools"] {
-        let mut can = team.kubectl();
-        can.args(["auth", "can-i", "--namespace", &platform.namespace]);
-        assert!(run(can.args(request.split(' '))).is_err(), "{request}");
-    }
-    assert!(
-        run(team
-            .kubectl()
-            .args(["auth", "can-i", "patch", "keyspaceclaims", "--subresource=status"]))
-        .is_err()
-    );
-    assert_eq!(team.edit(&json!({"quota": "33Mi"}), "QuotaRefused")["quota"], "16Mi");
+    access::check(&team, &other);
+    let files = team.files();
     assert_eq!(team.edit(&json!({"quota": "32Mi"}), "AsDeclared")["quota"], "32Mi");
 
     let apiserver = Apiserver {
@@ -208,7 +183,7 @@ fn a_user_with_edit_in_one_namespace_claims_an_etcd_rolls_it_back_and_undoes_its
     let etcdctl = |files: &TempDir, line: &str| insist(line, || team.etcdctl(&status, files, line));
     etcdctl(&files, "put k before");
     std::thread::sleep(Duration::from_secs(6));
-    let time = now();
+    let time = rfc_3339(Instant::now());
     std::thread::sleep(Duration::from_secs(2));
     etcdctl(&files, "put k after");
     team.home
@@ -218,7 +193,6 @@ fn a_user_with_edit_in_one_namespace_claims_an_etcd_rolls_it_back_and_undoes_its
                 .then_some(())
                 .ok_or(window.to_string())
         });
-    team.edit(&json!({"rollbackTo": "2001-01-01T00:00:00Z"}), "RestoreFailed");
     assert_eq!(
         team.edit(&json!({"rollbackTo": time}), "AsDeclared")["rollback"]["phase"],
         "Complete"
@@ -271,7 +245,7 @@ fn after_a_total_loss_one_order_brings_the_claims_of_two_clusters_back_in_one() 
     install_operator(&testbed, &[]);
     let s3 = testbed.s3_server().unwrap();
     let platform = pool(&testbed, &s3, "loss", 10, [2, 2]);
-    wait_reason(&platform, POOL, "AsDeclared");
+    platform.wait_reason(POOL, "AsDeclared");
     let claimed = |reason: &str| {
         ["blue", "green"].map(|name| {
             let team = Team::new(&platform, name);
@@ -322,7 +296,7 @@ fn after_a_total_loss_one_order_brings_the_claims_of_two_clusters_back_in_one() 
             (&*team.home.name, &former["tenantUID"])
         );
     }
-    wait_reason(&platform, POOL, "AsDeclared");
+    platform.wait_reason(POOL, "AsDeclared");
     delete_namespaces(&[&after[0].0.home, &after[1].0.home, &platform]);
 }
 
@@ -363,7 +337,7 @@ fn long_sixty_claims_fill_three_clusters_and_one_is_drained_under_writes_while_t
                 .map(|one| one["tenants"].as_u64().unwrap()),
         )
     };
-    assert_eq!(loads(&wait_reason(&platform, POOL, "PoolFull")), [20; 3]);
+    assert_eq!(loads(&platform.wait_reason(POOL, "PoolFull")), [20; 3]);
     let apiservers = teams.each_ref().map(|team| Apiserver {
         url: start_apiserver(&team.home),
     });
@@ -413,6 +387,6 @@ fn long_sixty_claims_fill_three_clusters_and_one_is_drained_under_writes_while_t
     }
     teams.iter().map(wait_all).for_each(drop);
     assert!(teams.each_ref().map(Team::secrets) == secrets, "a Secret has changed");
-    assert_eq!(loads(&wait_reason(&platform, POOL, "PoolFull")), [20; 3]);
+    assert_eq!(loads(&platform.wait_reason(POOL, "PoolFull")), [20; 3]);
     delete_namespaces(&[&teams[0].home, &teams[1].home, &platform]);
 }

@@ -16,7 +16,7 @@ use crate::l_orderly_stop::start_apiserver;
 use crate::l_tenants::{address, client, layout};
 use crate::m_lost_data::{Keyspace, write};
 use crate::m_whole_cluster::{apply, object, s3_secret, wait_saved};
-use crate::moved_backups::{FOLDER, read, storage};
+use crate::moved_backups::{FOLDER, read, rfc_3339, storage};
 
 const TENANTS: usize = 12;
 const MOVED: usize = 4;
@@ -52,14 +52,6 @@ fn promote(cluster: &Cluster<'_>, flags: &[&str]) -> althing_harness::Result<Str
 fn uid(cluster: &Cluster<'_>, layout: &str) -> String {
     let status = &cluster.layout(layout)["status"];
     status["tenantUID"].as_str().unwrap().to_owned()
-}
-
-fn wait_reason(cluster: &Cluster<'_>, object: &str, reason: &str) {
-    cluster.wait_object(object, reason, |found| {
-        let ready = condition_of(found, "Ready");
-        let has_it = ready.as_ref().is_some_and(|(_, its, _)| its == reason);
-        has_it.then_some(()).ok_or(format!("{ready:?}"))
-    });
 }
 
 fn wait_standby(cluster: &Cluster<'_>, layout: &str) {
@@ -117,7 +109,7 @@ impl<'a> Site<'a> {
         for cluster in [&self.cp, &self.next] {
             write(cluster, &format!("{}-{key}", cluster.name));
         }
-        let now = run(Command::new("date").args(["--utc", "+%FT%TZ"])).unwrap();
+        let now = rfc_3339(Instant::now());
         let (written_at, contents) = (Instant::now(), self.contents());
         for (name, keyspace) in names().iter().zip(&contents) {
             wait_saved(&self.cp, s3, &format!("{FOLDER}%2F{name}%2F"), keyspace.revision);
@@ -126,7 +118,7 @@ impl<'a> Site<'a> {
             let schedule = format!("raftbackupschedule/{}-cluster", cluster.name);
             cluster.wait_object(&schedule, "has saved all", |found| {
                 let status = &found["status"];
-                let is_saved = status["restorable"]["until"].as_str() > Some(now.trim());
+                let is_saved = status["restorable"]["until"].as_str() > Some(&now);
                 let is_sound = condition_of(found, "Degraded").is_some_and(|(is, ..)| is == "False");
                 (is_saved && is_sound).then_some(()).ok_or(status.to_string())
             });
@@ -228,7 +220,7 @@ fn a_kube_apiserver_is_promoted_to_a_second_site_and_back_and_loses_no_write() {
             println!("{}", promote(standby, &["--planned"]).unwrap());
             println!("{}", insist("the home consents", || promote(home, &["--consent"])));
             let consented = Instant::now();
-            wait_reason(standby, "shardlayout/t0", "AsDeclared");
+            standby.wait_reason("shardlayout/t0", "AsDeclared");
             println!("the standby serves {:.1?} after the consent", consented.elapsed());
             home.kubectl(&["delete", "pod,service", "apiserver"]);
         });
@@ -284,7 +276,7 @@ fn one_order_brings_back_the_tenants_of_a_location_that_a_release_has_written() 
     let refusal = promote(cp, &["--force"]).unwrap_err().to_string();
     assert!(refusal.contains("name one with --from"), "{refusal}");
     promote(cp, &["--force", "--from=00000000000000c1"]).unwrap();
-    wait_reason(cp, "shardlayout/deleted", "RestoreFailed");
+    cp.wait_reason("shardlayout/deleted", "RestoreFailed");
     let (.., advice) = condition_of(&cp.layout("deleted"), "Ready").unwrap();
     let consent = advice
         .split([' ', ','])

@@ -28,13 +28,20 @@ fn definition(kind: &str) -> String {
 #[test]
 #[ignore = "needs the bed: cargo xtask e2e"]
 fn two_control_planes_are_hosted_as_the_tutorial_says() {
-    const NAMESPACE: &str = "e2e-tutorial-hosting";
     let testbed = testbed();
     install_operator(&testbed, &[]);
-    kubectl(&testbed, &["create", "namespace", NAMESPACE]);
-    let tutorial = Tutorial::read("docs/start/control-planes.md", "Create the keyspaces", None).unwrap();
-    Terminal::open(&testbed, NAMESPACE).follow(&tutorial);
-    kubectl(&testbed, &["delete", "namespace", NAMESPACE, "--wait=false"]);
+    let (s3, mut terminal) = (testbed.s3_server().unwrap(), Terminal::open(&testbed, "default"));
+    terminal.prelude += &format!("AWS_ACCESS_KEY_ID={0} AWS_SECRET_ACCESS_KEY={0}", S3Server::KEY);
+    let mut tutorial = Tutorial::read("docs/start/control-planes.md", "Create the pool", None).unwrap();
+    // What the page says about another server than Amazon's.
+    let server = format!("endpoint: '{}', caSecretName: s3", s3.endpoint);
+    let with_ca = format!("generic s3 --from-file=ca.crt={}", s3.ca.display());
+    for block in &mut tutorial.blocks {
+        *block = block
+            .replace("region: eu-central-1", &server)
+            .replace("generic s3", &with_ca);
+    }
+    terminal.follow(&tutorial);
 }
 
 #[test]

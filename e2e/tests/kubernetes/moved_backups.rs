@@ -42,7 +42,7 @@ pub(crate) fn read(cluster: &Cluster<'_>, layout: &str, prefix: &str) -> Keyspac
     Keyspace::of(&insist("a read", || run(client(cluster, &address, &files).args(args))))
 }
 
-fn rfc_3339(at: Instant) -> String {
+pub(crate) fn rfc_3339(at: Instant) -> String {
     let since_1970 = (SystemTime::now() - at.elapsed()).duration_since(UNIX_EPOCH).unwrap();
     let at = format!("--date=@{:.3}", since_1970.as_secs_f64());
     run(Command::new("date").args(["--utc", &at, "+%FT%T.%3NZ"]))
