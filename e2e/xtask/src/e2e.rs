@@ -63,6 +63,9 @@ pub(crate) struct Options {
     /// Put the static release binaries into the images, as `cargo xtask dist` builds them, and run the long scenarios too.
     #[arg(long)]
     release: bool,
+    /// Put althing, althing-node and althing-operator from this folder into the images, such as optimised ones.
+    #[arg(long, conflicts_with = "release")]
+    programs: Option<PathBuf>,
     #[command(flatten)]
     storage: Storage,
     /// Chooses the tests of a check, in place of `filters`.
@@ -110,7 +113,7 @@ pub(crate) fn run(options: &Options, summaries: &mut TestSummaries) -> Result<()
     let programs = select(&programs(options)?, |test| {
         has_time || !test.contains(&format!("::{LONG}"))
     });
-    let test_images = || image::of_tests(&test_build::directory());
+    let test_images = || image::of_tests(&options.programs.clone().unwrap_or_else(test_build::directory));
     if !options.release {
         return run_beds(options, &binaries, &programs, test_images, summaries);
     }

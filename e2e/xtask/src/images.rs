@@ -1,5 +1,6 @@
 //! `cargo xtask images`: builds the project's images for a cluster of `cargo xtask cluster`.
 
+use std::path::Path;
 use std::process::ExitCode;
 
 use althing_harness::testbed::Testbed;
@@ -11,9 +12,11 @@ use crate::cluster::Which;
 ///
 /// # Errors
 /// A build or an import fails.
-pub(crate) fn run(which: &Which) -> Result<ExitCode> {
-    host::require_musl()?;
-    let images = image::build()?;
+pub(crate) fn run(which: &Which, programs: Option<&Path>) -> Result<ExitCode> {
+    let images = match programs {
+        Some(programs) => image::of_tests(programs)?,
+        None => host::require_musl().and_then(|()| image::build())?,
+    };
     let testbed = Testbed::find(&which.name)?;
     for image in &images {
         match &testbed {

@@ -48,7 +48,13 @@ enum Task {
     #[command(subcommand)]
     Cluster(cluster::Task),
     /// Build the project's images, and import them into the cluster that `cluster up` has started, if there is one.
-    Images(cluster::Which),
+    Images {
+        #[command(flatten)]
+        which: cluster::Which,
+        /// Folder with althing, althing-node and althing-operator, instead of building them.
+        #[arg(long)]
+        programs: Option<std::path::PathBuf>,
+    },
     /// Format, lint and test the product, with real members. Needs only Rust and a C compiler.
     Test {
         #[command(flatten)]
@@ -154,7 +160,7 @@ fn run(task: Task) -> Result<ExitCode, Box<dyn Error>> {
     match task {
         Task::Cluster(task) => cluster::run(task).map_err(Into::into),
         Task::Bench(arguments) => Err(forward::exec("althing-bench", "bench", &arguments).into()),
-        Task::Images(which) => images::run(&which).map_err(Into::into),
+        Task::Images { which, programs } => images::run(&which, programs.as_deref()).map_err(Into::into),
         Task::Test { selection, .. } if selection.is_given() => done(some_tests::run(&selection)),
         Task::Test { options, .. } => checks::run(&[CheckSet::Product], &options).map(exit_code),
         Task::Ci(options) => checks::run(&[CheckSet::Landing], &options).map(exit_code),
