@@ -200,7 +200,7 @@ impl MigrationObserved {
             );
             state(Reason::LaterWrites, message, true)
         } else if self.is_move {
-            let message = "the tenant has moved; set the layout's spec.clusterRef.name, and delete this migration";
+            let message = "the tenant has moved; unless a pool has begun this, set the layout's spec.clusterRef.name, and delete this migration";
             state(Reason::Complete, message, false)
         } else {
             self.imported()

@@ -77,6 +77,7 @@ pub(super) fn judge(keyspace: &KeyspaceStatus, backups: &[RaftBackup], followers
             .max(from.clone().filter(|_| !followed_from.is_empty())),
         restorable: until.map(|until| RestorableWindow { from, until }),
         took,
+        is_followed: !followed_from.is_empty(),
     }
 }
 

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use althing_admin::migration::{DepartureAction, MigrationState};
 use althing_crds::{RaftCluster, ShardLayout, TlsMode};
 use althing_plan::Reason;
-use althing_plan::backup::tenant::move_obstacle;
+use althing_plan::backup::tenant::{follower_obstacle, move_obstacle};
 use althing_plan::layout::Obstacle;
 use althing_plan::migration::state;
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
 use super::trust::{self, MoveEnd};
@@ -135,6 +136,7 @@ impl MigrationCluster {
             .iter()
             .find(|tenant| port.is_some() && tenant.port == port && tenant.name != *keyspace);
         let schedules = context.schedules.of(&namespace_of(layout), to).unwrap_or_default();
+        let saved = context.tenant_backups.of(&namespace_of(layout), to).unwrap_or_default();
         let (reason, message) = if layout.cluster_name() != from {
             (
                 Reason::Moved,
@@ -161,6 +163,8 @@ impl MigrationCluster {
             )
         } else if let Some(unsaved) = move_obstacle(layout, to, schedules.values()) {
             (unsaved.reason, unsaved.message)
+        } else if let Some(starting) = follower_obstacle(to, schedules.values(), saved.values(), Timestamp::now()) {
+            return Some(starting);
         } else if let Some(rival) = rival {
             (
                 Reason::KeyspaceTaken,

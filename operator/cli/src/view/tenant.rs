@@ -149,6 +149,9 @@ fn space(layout: &ShardLayout, status: &ShardLayoutStatus) -> String {
 }
 
 fn backups(status: &ShardLayoutStatus) -> String {
+    if status.standby_lag_seconds.is_some() {
+        return "Backups: its home makes them.".to_owned();
+    }
     let Some(backup) = &status.backup else {
         return "Backups: its cluster has no schedule.".to_owned();
     };

@@ -13,6 +13,9 @@ use k8s_openapi::jiff::Timestamp;
 use crate::Reason;
 use crate::layout::Obstacle;
 
+/// From a new cluster's schedule to its follower's first report, with the start of its members.
+const FOLLOWER_START_SECONDS: i64 = 600;
+
 /// A `RaftBackupSchedule`, without its status.
 #[derive(Clone, PartialEq, Debug)]
 pub struct DeclaredSchedule {
@@ -33,6 +36,8 @@ pub struct SavedTenant {
     pub failure: Option<String>,
     /// How long the slowest of its recent full backups took.
     pub took: Duration,
+    /// Whether a continuous backup reports that it saves it.
+    pub is_followed: bool,
 }
 
 /// What was observed for one tenant.
@@ -159,6 +164,30 @@ pub fn move_obstacle<'a>(
             "keyspace {keyspace} has backups, and nothing would save it in {target}; set spec.backup of RaftCluster {target}, or annotate ShardLayout {name} with {ANNOTATION_NO_BACKUP_NEEDED}=true"
         ),
         stuck: true,
+    })
+}
+
+/// Holds a move into a new cluster until its continuous backup works, which would otherwise leave a gap after the switch. One that
+/// takes longer than ten minutes is down, and holds up no move.
+#[must_use]
+pub fn follower_obstacle<'a>(
+    target: &str,
+    mut schedules: impl Iterator<Item = &'a DeclaredSchedule>,
+    mut saved: impl Iterator<Item = &'a SavedTenant>,
+    now: Timestamp,
+) -> Option<Obstacle> {
+    let is_starting = |schedule: &DeclaredSchedule| {
+        let age = schedule
+            .created
+            .as_ref()
+            .map(|created| now.as_second() - created.0.as_second());
+        let follows_all = schedule.spec.continuous && !schedule.spec.paused && schedule.spec.only_keyspace().is_none();
+        follows_all && age.is_some_and(|age| age < FOLLOWER_START_SECONDS)
+    };
+    (schedules.any(is_starting) && !saved.any(|tenant| tenant.is_followed)).then(|| Obstacle {
+        reason: Reason::NoBackup,
+        message: format!("the continuous backup of {target} is starting"),
+        stuck: false,
     })
 }
 
@@ -297,6 +326,22 @@ mod tests {
 
         let again = judge(&layout("next"), Some(&moved), &specs, &saved(900, 950)).unwrap();
         assert_eq!((again.restorable, again.failure), (saved(900, 950).restorable, None));
+    }
+
+    #[test]
+    fn a_move_waits_for_the_continuous_backup_of_a_new_cluster_and_not_for_one_that_is_down() {
+        let waits = |spec, is_followed, age: i64| {
+            let declared = schedule(spec);
+            let now = at(declared.created.as_ref().unwrap().0.as_second() + age).0;
+            let saved = SavedTenant {
+                is_followed,
+                ..SavedTenant::default()
+            };
+            follower_obstacle("next", [&declared].into_iter(), [&saved].into_iter(), now).is_some()
+        };
+        let continuous = || json!({"continuous": true});
+        assert!(waits(continuous(), false, 30));
+        assert!(!waits(continuous(), true, 30) && !waits(continuous(), false, 600) && !waits(json!({}), false, 30));
     }
 
     #[test]
