@@ -9204,6 +9204,9 @@ spec:
                       time:
                         description: The time that it asks for.
                         type: string
+                      withdrawn:
+                        description: Whether the claim has withdrawn it before it had ended.
+                        type: boolean
                     required:
                     - saveAs
                     - time

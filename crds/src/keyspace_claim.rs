@@ -206,4 +206,7 @@ pub struct RollbackRecord {
     /// The layout's status.state when it was ordered; absent if it is ignored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
+    /// Whether the claim has withdrawn it before it had ended.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub withdrawn: bool,
 }

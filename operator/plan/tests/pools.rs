@@ -776,10 +776,28 @@ fn a_rollback_acts_once_and_never_for_a_claim_that_is_created_with_it() {
     let done = world.restore.as_mut().unwrap();
     done.status.get_or_insert_default().phase = Some("Complete".to_owned());
     let before = done.spec.replace.clone().unwrap();
+    assert_eq!(
+        order(&mut world, Some(second)),
+        running(first),
+        "its layout still has the keys that were replaced"
+    );
+    let replace_keys = |world: &mut World, keyspace: u32| {
+        let layout = world.layouts.values_mut().next().unwrap();
+        layout.status.as_mut().unwrap().state = Some(format!("{:016x}-{keyspace}", 1));
+    };
+    replace_keys(&mut world, 3);
     assert_eq!(order(&mut world, Some(second)), running(second));
     let replace = world.restore.as_ref().unwrap().spec.replace.as_ref().unwrap();
     assert!(replace.save_as != before.save_as && replace.keep_days == Some(7) && replace.state.is_some());
     assert_eq!(order(&mut world, None), (None, None), "it is cancelled");
+    assert_eq!(order(&mut world, Some(second)), running(second), "and ordered again");
+    assert_eq!(order(&mut world, None), (None, None));
+    replace_keys(&mut world, 4);
+    assert_eq!(
+        order(&mut world, None),
+        (Some(RollbackPhase::Complete), None),
+        "too late"
+    );
     world.happen(&Event::RecreateClaim(BLUE));
     assert_eq!(order(&mut world, Some(first)), (Some(RollbackPhase::Ignored), None));
 }

@@ -74,14 +74,7 @@ async fn bind(context: &Context, claim: &KeyspaceClaim) -> Result<Action, Error>
     let namespace = namespace.get_metadata(&namespace_of(claim)).await;
     let namespace = namespace.map_err(Error::kube("read a claim's namespace"))?.metadata;
     let layout = read::<ShardLayout>(context, claim, &name).await?;
-    let has_order = layout
-        .as_ref()
-        .and_then(|layout| layout.spec.claim_ref.as_ref()?.rollback.as_ref());
-    let had_order = claim.status.as_ref().is_some_and(|status| status.rollback.is_some());
-    let mut restore = None;
-    if has_order.is_some() || had_order || claim.spec.rollback_to.is_some() {
-        restore = read::<RaftRestore>(context, claim, &names::claim_rollback(&name)).await?;
-    }
+    let restore = read::<RaftRestore>(context, claim, &names::claim_rollback(&name)).await?;
     let lock = pool
         .as_ref()
         .map(|pool| context.pools.lock_of(&place, &pool.name_any()));

@@ -9,7 +9,7 @@ use althing_crds::names::DEFAULT_KEYSPACE;
 use super::run::{self, Finalizer, JobSeen, Report, RunObserved, RunPlan, RunState, RunStep, Wanted};
 use crate::Reason;
 
-const AGAIN: &str = "To roll back, make a RaftRestore with another spec.replace.saveAs";
+pub(crate) const AGAIN: &str = "To roll back, make a RaftRestore with another spec.replace.saveAs";
 
 /// A rollback, and what the database knows of it.
 #[derive(Clone, Debug)]

@@ -296,7 +296,9 @@ impl<'a> ClaimObserved<'a> {
             plan.is_undeleted = bound.released_at.is_some();
             plan.layout = Some(LayoutChange::Put(Box::new(spec)));
         }
-        if let Some(time) = wanted.filter(|time| plan.status.rollback.as_ref().is_none_or(|one| one.time != *time)) {
+        let is_withdrawn = bound.rollback.as_ref().is_some_and(|order| order.withdrawn);
+        let is_next = |time: &&str| is_withdrawn || plan.status.rollback.as_ref().is_none_or(|one| one.time != *time);
+        if let Some(time) = wanted.filter(is_next) {
             plan.status.rollback = Some(ClaimRollbackStatus {
                 time: time.to_owned(),
                 phase: RollbackPhase::Running,
