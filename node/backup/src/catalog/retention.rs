@@ -58,14 +58,21 @@ pub(crate) fn expired_for<'a>(backups: &'a [Manifest], writer: &Writer, now: u64
 }
 
 /// What a writer may delete among the backups by a tenant's earlier clusters, which may be gone: those of writers with the same
-/// retention, once its `own` cover all of that time.
+/// retention, once its `own` fulfil that.
 pub(crate) fn superseded<'a>(own: &[Manifest], others: &'a [Manifest], writer: &Writer, now: u64) -> Vec<&'a Manifest> {
     let seconds = writer.retention.and_then(|retention| retention.seconds);
     let is_old = |full: &&Manifest| seconds.is_some_and(|seconds| made(full).saturating_add(seconds) <= now);
     let fulls = own
         .iter()
         .filter(|backup| backup.is_full() && writer.has_written(backup));
-    let Some(base) = fulls.filter(is_old).max_by_key(|full| made(full)) else {
+    let has_enough = writer
+        .retention
+        .is_some_and(|retention| fulls.clone().count() >= retention.fulls as usize);
+    let Some(base) = fulls
+        .filter(is_old)
+        .max_by_key(|full| made(full))
+        .filter(|_| has_enough)
+    else {
         return Vec::new();
     };
     let later = others.iter().filter(|backup| made(backup) > made(base));

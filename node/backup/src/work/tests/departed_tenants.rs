@@ -134,11 +134,11 @@ async fn a_tenant_is_deleted_under_each_name_once_it_has_left_the_index_and_the_
 
 #[tokio::test]
 async fn the_next_home_ends_the_backups_of_a_cluster_that_is_gone_if_their_writer_keeps_the_same_time() {
-    let week = |name: &str, days| {
-        let seconds = Some(days * DAY);
-        BackupWriter::new(Some(name.to_owned()), Some(Retention { fulls: 1, seconds }))
-    };
-    for is_purged in [false, true] {
+    for (is_purged, fulls, kept) in [(false, 1, 2), (true, 1, 2), (false, 4, 3)] {
+        let week = |name: &str, days| {
+            let seconds = Some(days * DAY);
+            BackupWriter::new(Some(name.to_owned()), Some(Retention { fulls, seconds }))
+        };
         let (storage, next) = (in_memory(""), week("next", 7));
         for writer in [&week("gone", 7), &week("monthly", 30), &UNNAMED] {
             save(&storage, "near", 2, writer, DAY).await;
@@ -190,6 +190,6 @@ async fn the_next_home_ends_the_backups_of_a_cluster_that_is_gone_if_their_write
         } else {
             save_next("near", 2, 27).await;
         }
-        assert_eq!(left().await, 2, "{is_purged}");
+        assert_eq!(left().await, kept, "{is_purged} {fulls}");
     }
 }
