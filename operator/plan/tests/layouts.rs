@@ -867,6 +867,7 @@ fn only_a_new_claim_frees_the_name_of_a_tenant_that_has_moved_away_and_is_purged
     use althing_plan::backup::homes::{NameReport, NameVerdict};
     use althing_plan::layout::decide;
     use althing_plan::layout::loads::PendingLoads;
+    use althing_plan::layout::tenant::TenantAction;
 
     let claim =
         json!({"pool": "p", "namespace": "blue", "namespaceUID": "n", "name": "etcd", "uid": "c", "graceSeconds": 0});
@@ -889,6 +890,8 @@ fn only_a_new_claim_frees_the_name_of_a_tenant_that_has_moved_away_and_is_purged
         raw.status.get_or_insert_default().tenant_uid = had.map(str::to_owned);
         let mut observed = seen(vec![], vec![]);
         observed.tenant.departure = Some(Departure {
+            keyspace: "audit".to_owned(),
+            operation: 7,
             uid: "c1-2".to_owned(),
             phase: DeparturePhase::Moved,
             ..Departure::default()
@@ -908,7 +911,15 @@ fn only_a_new_claim_frees_the_name_of_a_tenant_that_has_moved_away_and_is_purged
             &loads,
             Timestamp::now(),
         );
-        let step = decided.tenant_step.map(|step| (step.uid, step.grace_seconds));
-        assert_eq!(step, frees.then(|| ("c1-2".to_owned(), Some(0))), "{:?}", decided.plan);
+        let forget = TenantAction::Forget {
+            keyspace: "audit".to_owned(),
+            operation: 7,
+        };
+        assert_eq!(
+            decided.tenant_step.map(|step| step.action),
+            frees.then_some(forget),
+            "{:?}",
+            decided.plan
+        );
     }
 }

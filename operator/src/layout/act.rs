@@ -2,9 +2,10 @@
 
 use althing_admin::ProblemReason;
 use althing_admin::client::AdminError;
+use althing_admin::migration::DepartureAction;
 use althing_crds::{ShardLayout, ValidatedLayout, names};
 use althing_plan::Reason;
-use althing_plan::layout::tenant::TenantStep;
+use althing_plan::layout::tenant::{TenantAction, TenantStep};
 use althing_plan::layout::{LayoutPlan, LayoutStep, Obstacle};
 
 use super::snapshot::ClusterSnapshot;
@@ -24,11 +25,16 @@ pub(super) async fn run(
     tenant_step: Option<&TenantStep>,
 ) -> Result<Option<Obstacle>, Error> {
     if let Some(step) = tenant_step {
-        let answer = match step.grace_seconds {
-            Some(grace) => world.admin.at(world.leader()?).delete_tenant(&step.uid, grace).await,
-            None => world.admin.at(world.leader()?).undelete_tenant(&step.uid).await,
+        let leader = world.admin.at(world.leader()?);
+        let answer = match &step.action {
+            TenantAction::Delete(grace) => leader.delete_tenant(&step.uid, *grace).await,
+            TenantAction::Undelete => leader.undelete_tenant(&step.uid).await,
+            TenantAction::Forget { keyspace, operation } => leader
+                .depart(keyspace, &DepartureAction::Forget(*operation))
+                .await
+                .map(drop),
         };
-        if let (Some(_), Err(AdminError::Refused { problem, .. })) = (step.grace_seconds, &answer)
+        if let (TenantAction::Delete(_), Err(AdminError::Refused { problem, .. })) = (&step.action, &answer)
             && problem.reason == ProblemReason::Unavailable
         {
             return Ok(Some(Obstacle {

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use althing_admin::client::{AdminConnector, AdminError};
 use althing_admin::conditions::{Conditions, MemberCondition};
+use althing_admin::migration::DepartureAction;
 use althing_admin::tenants::TenantList;
 use althing_admin::{LayoutStatus, MemberList, NodeStatus};
+use althing_plan::layout::tenant::TenantAction;
 
 use super::action::Ask;
 
@@ -72,9 +74,13 @@ impl Asker {
             Ask::Undrain(id) => client.undrain(&id).await.map(drop),
             Ask::PutKeyspace(name, request) => client.put_keyspace(&name, &request).await.map(drop),
             Ask::DropKeyspace(name) => client.drop_keyspace(&name).await,
-            Ask::Tenant(step) => match step.grace_seconds {
-                Some(grace) => client.delete_tenant(&step.uid, grace).await,
-                None => client.undelete_tenant(&step.uid).await,
+            Ask::Tenant(step) => match &step.action {
+                TenantAction::Delete(grace) => client.delete_tenant(&step.uid, *grace).await,
+                TenantAction::Undelete => client.undelete_tenant(&step.uid).await,
+                TenantAction::Forget { keyspace, operation } => client
+                    .depart(keyspace, &DepartureAction::Forget(*operation))
+                    .await
+                    .map(drop),
             },
         }
     }

@@ -19,26 +19,48 @@ const DELETION_GRACE_SECONDS: u32 = 7 * 86_400;
 pub struct TenantStep {
     /// The tenant.
     pub uid: String,
-    /// Deletes it with this grace period; `None` brings it back.
-    pub grace_seconds: Option<u64>,
+    /// What to do with it.
+    pub action: TenantAction,
+}
+
+/// What a [`TenantStep`] does.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum TenantAction {
+    /// Deletes it with a grace period of so many seconds.
+    Delete(u64),
+    /// Brings it back.
+    Undelete,
+    /// Frees the name that it had when it moved away.
+    Forget {
+        /// That name.
+        keyspace: String,
+        /// Of its departure.
+        operation: u64,
+    },
 }
 
 impl TenantStep {
     /// One word for programs.
     #[must_use]
     pub fn word(&self) -> &'static str {
-        self.grace_seconds.map_or("UndeleteTenant", |_| LayoutStep::Drop.word())
+        match self.action {
+            TenantAction::Undelete => "UndeleteTenant",
+            TenantAction::Delete(_) | TenantAction::Forget { .. } => LayoutStep::Drop.word(),
+        }
     }
 
     /// The step as a clause.
     #[must_use]
     pub fn describe(&self, keyspace: &str) -> String {
         let uid = &self.uid;
-        match self.grace_seconds {
-            None => format!("bring back keyspace {keyspace} (tenant {uid})"),
-            Some(0) => format!("delete keyspace {keyspace} (tenant {uid})"),
-            Some(seconds) => {
+        match self.action {
+            TenantAction::Undelete => format!("bring back keyspace {keyspace} (tenant {uid})"),
+            TenantAction::Delete(0) => format!("delete keyspace {keyspace} (tenant {uid})"),
+            TenantAction::Delete(seconds) => {
                 format!("delete keyspace {keyspace} (for {seconds} s, spec.tenantUID: {uid} brings it back)")
+            }
+            TenantAction::Forget { .. } => {
+                format!("free the name {keyspace}, whose tenant {uid} has moved and is purged")
             }
         }
     }
@@ -174,7 +196,10 @@ impl<'a> Binding<'a> {
         (is_new_claim && left.phase == DeparturePhase::Moved && verdict?.is_free()).then(|| {
             let step = TenantStep {
                 uid: left.uid.clone(),
-                grace_seconds: Some(0),
+                action: TenantAction::Forget {
+                    keyspace: left.keyspace.clone(),
+                    operation: left.operation,
+                },
             };
             let message = format!("tenant {}, which had its name, is being forgotten", left.uid);
             (LayoutPlan::obstacle(Reason::Dropping, message, false), Some(step))
@@ -222,7 +247,7 @@ impl<'a> Binding<'a> {
             Some(_) if spec.tenant_uid.is_some() => {
                 let step = TenantStep {
                     uid: uid.clone(),
-                    grace_seconds: None,
+                    action: TenantAction::Undelete,
                 };
                 Some((
                     waits(Reason::TenantDeleted, format!("tenant {uid} is being brought back")),
@@ -277,7 +302,7 @@ impl<'a> Binding<'a> {
             let is_copy = is_standby && tenant.phase == TenantPhase::Loading && tenant.closure.is_none();
             let step = TenantStep {
                 uid: tenant.uid.clone(),
-                grace_seconds: Some(if is_copy { 0 } else { grace.into() }),
+                action: TenantAction::Delete(if is_copy { 0 } else { grace.into() }),
             };
             (release("the tenant is deleted, and its shards are closed"), Some(step))
         };

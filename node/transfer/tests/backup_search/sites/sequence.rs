@@ -377,8 +377,8 @@ impl SiteSequence {
         // As the manual says for a name that is used again.
         for other in self.clusters() {
             let Some(list) = other.list().await else { continue };
-            if let Some(departure) = list.departure(name) {
-                other.member.purge(&departure.uid).await;
+            if list.departure(name).is_some() {
+                other.member.free(name).await;
             } else if list.named(name).is_some() {
                 let is_creator = other.report().await.is_none_or(|report| report.creates_names);
                 if is_creator || self.next_number().is_multiple_of(2) {
