@@ -47,7 +47,7 @@ fn pool<'a>(testbed: &'a Testbed, s3: &S3Server, name: &str, per_cluster: usize,
     platform
 }
 
-/// A namespace in which the user `team` has the role `edit`.
+/// A namespace in which the user of the same name has the role `edit`.
 struct Team<'a> {
     home: Cluster<'a>,
     platform: &'a Cluster<'a>,
@@ -66,13 +66,20 @@ impl<'a> Team<'a> {
                 &format!("etcd={}", platform.name),
             ],
         );
-        home.kubectl(&["create", "rolebinding", "team", "--clusterrole=edit", "--user=team"]);
+        home.kubectl(&[
+            "create",
+            "rolebinding",
+            "team",
+            "--clusterrole=edit",
+            "--user",
+            &home.namespace,
+        ]);
         Self { home, platform }
     }
 
     fn kubectl(&self) -> Command {
         let mut kubectl = self.home.testbed.kubectl().unwrap();
-        kubectl.args(["--as=team", "--namespace", &self.home.namespace]);
+        kubectl.args(["--as", &self.home.namespace, "--namespace", &self.home.namespace]);
         kubectl
     }
 
