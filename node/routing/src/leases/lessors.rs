@@ -33,9 +33,9 @@ const TICK: Duration = Duration::from_millis(100);
 /// How often homes with leases are looked for: how late a new leader begins to count if no client asks before. And how
 /// often a full volume is looked at again.
 const LOOK: Duration = Duration::from_millis(500);
-/// Pause after a read round for each lease that it has renewed, and the longest one: with many clients, more of them share the next.
-const ROUND_GAP_PER_RENEWAL: Duration = Duration::from_micros(50);
-const ROUND_GAP_MAX: Duration = Duration::from_millis(5);
+/// Shortest time between two read rounds for renewals: with many clients, more of them share one. Without load no
+/// renewal waits for it.
+const ROUND_GAP: Duration = Duration::from_millis(5);
 /// Shortest pause of a lessor that has much to look at, so that other tasks go on.
 const TURN_GAP: Duration = Duration::from_millis(1);
 /// Leases that a lessor looks at in a row: about a millisecond. Then the other tasks of its thread go on, which may be
@@ -147,20 +147,6 @@ pub(super) fn patient(failure: KeyspaceError) -> KeyspaceError {
         KeyspaceError::NoLeader
     } else {
         failure
-    }
-}
-
-/// None that is shorter than a timer's step, so a few clients never wait.
-fn round_gap<'a>(questions: impl Iterator<Item = &'a Question>) -> Duration {
-    let renewals = questions.map(|question| match question {
-        Question::Renew(leases) => leases.len(),
-        Question::TimeToLive(_) | Question::List => 0,
-    });
-    let gap = ROUND_GAP_PER_RENEWAL.saturating_mul(u32::try_from(renewals.sum::<usize>()).unwrap_or(u32::MAX));
-    if gap < TURN_GAP {
-        Duration::ZERO
-    } else {
-        gap.min(ROUND_GAP_MAX)
     }
 }
 
@@ -307,7 +293,7 @@ impl RunningLessor {
     fn begin_round<P: Platform>(&mut self, time: Now, post: &Post<P>) {
         if self.confirming.is_empty() && !self.waiting.is_empty() && time >= self.next_round {
             self.confirming = std::mem::take(&mut self.waiting);
-            self.next_round = time.after(round_gap(self.confirming.iter().map(|(question, _)| question)));
+            self.next_round = time.after(ROUND_GAP);
             post.begin(LeaseWork::Confirm { post: post.clone() });
         }
     }
@@ -711,11 +697,5 @@ mod tests {
         let answer = running.answer(&Question::Renew(vec![LEASE]), at(2), &store, &mut None);
         assert_eq!(answer, LeaseResponse::Renewed(vec![Renewal::Renewed(TTL)]));
         assert_eq!(running.core.left(at(2), LEASE, TTL), TTL);
-    }
-
-    #[test]
-    fn only_a_round_of_many_renewals_holds_the_next_one_back() {
-        let gap = |leases| round_gap([Question::Renew(vec![LeaseId(1); leases]), Question::List].iter()).as_millis();
-        assert_eq!([1, 12, 40, 4_096].map(gap), [0, 0, 2, 5]);
     }
 }
