@@ -9,6 +9,9 @@ use serde_json::Value;
 
 use crate::{DEFAULT_KEYSPACE, KeyspaceStatus};
 
+/// How the name of the writer begins that a cluster's `spec.backup` has. Manifests record it.
+pub const LOCATION_WRITER_PREFIX: &str = "cluster/";
+
 /// More keyspace ids are packed in a termination message, so that Kubernetes does not cut it.
 const LISTED_IDS_MAX: usize = 200;
 

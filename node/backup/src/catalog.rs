@@ -11,7 +11,7 @@ mod retention;
 
 pub(crate) use merge::{mergeable, merged, replaced};
 pub use retention::{Retention, expired};
-pub(crate) use retention::{UNMARKED_SECONDS, expired_for, superseded, writers};
+pub(crate) use retention::{UNMARKED_SECONDS, expired_for, fulfilled_since, superseded, writers};
 
 use crate::format::Key;
 use crate::manifest::{Content, Encryption, Manifest, Mark, ObjectRecord};

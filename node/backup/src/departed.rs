@@ -2,7 +2,7 @@
 //! here too. One that is merely silent keeps them.
 
 use crate::BackupError;
-use crate::catalog::{UNMARKED_SECONDS, made, writers};
+use crate::catalog::{UNMARKED_SECONDS, made, superseded, writers};
 use crate::cluster_index::ClusterIndex;
 use crate::manifest::{Manifest, Writer};
 use crate::owners::{Folder, Owner};
@@ -96,12 +96,16 @@ pub async fn sweep(
             // These may be the only backups of a tenant that lives.
             folder.take_if(|folder| departed.moved.contains_key(uid) && folder.home(uid) == Some(&list.cluster));
             let Some(folder) = folder else { return Ok(0) };
-            let is_last_home = folder.home(uid) == Some(&list.cluster);
-            let is_inherited = |backup: &Manifest| {
-                let is_its = backup.tenant().is_some_and(|named| named.uid == *uid);
-                is_last_home && is_its && writer.keeps_alike(backup)
-            };
-            expire(storage, &folder, &list.cluster, has_expired, is_inherited).await
+            if !folder.clusters().contains(list.cluster.as_str()) {
+                return Ok(0);
+            }
+            let listed = storage.list_readable(folder.name()).await?.0.manifests;
+            let (own, others): (Vec<_>, Vec<_>) = listed.into_iter().partition(|one| one.cluster == list.cluster);
+            if folder.home(uid) == Some(&list.cluster) {
+                delete_all(storage, superseded(&others, writer, uid, tenant.time)).await?;
+            }
+            let (expired, left): (Vec<_>, Vec<_>) = own.into_iter().partition(has_expired);
+            delete_all(storage, expired).await.map(|()| left.len())
         };
         match left.await {
             // The next index would record it anew while the members list it.
@@ -115,26 +119,6 @@ pub async fn sweep(
         departed.moved.remove(uid);
     }
     Ok(departed)
-}
-
-/// Deletes some of a cluster's backups of a tenant, and before them some of earlier clusters. Returns how many of its own are left.
-async fn expire(
-    storage: &Storage,
-    folder: &Folder,
-    cluster: &str,
-    has_expired: impl Fn(&Manifest) -> bool,
-    is_inherited: impl Fn(&Manifest) -> bool,
-) -> Result<usize, BackupError> {
-    if !folder.clusters().contains(cluster) {
-        return Ok(0);
-    }
-    let listed = storage.list_readable(folder.name()).await?.0.manifests;
-    let (backups, mut earlier): (Vec<_>, Vec<_>) = listed.into_iter().partition(|backup| backup.cluster == cluster);
-    earlier.retain(is_inherited);
-    delete_all(storage, earlier).await?;
-    let (expired, left): (Vec<_>, Vec<_>) = backups.into_iter().partition(has_expired);
-    delete_all(storage, expired).await?;
-    Ok(left.len())
 }
 
 /// Full backups go last: they say whose folder it is, so a later call finds what an interruption has left.

@@ -3,6 +3,7 @@
 use crate::catalog::Retention;
 use crate::{BackupError, Revision};
 pub use althing_admin::retention::Mark;
+use althing_admin::transfer::LOCATION_WRITER_PREFIX;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -65,7 +66,7 @@ pub struct Format {
 pub struct Origin {
     /// Ends the name of its folder, which no other backup has. It orders the backups of one second.
     pub id: String,
-    /// Only this one deletes it, or one with the same retention at a later home of its tenant.
+    /// Only this one deletes it, or its [successor](Writer::succeeds) at a later home of its tenant.
     pub writer: Writer,
     /// Absent for an etcd.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -180,10 +181,15 @@ impl Writer {
         backup.writer().is_some_and(|writer| writer.name == self.name)
     }
 
-    /// Whether a backup's writer keeps the same time as this one, so that this one may end it when that writer's cluster is gone.
-    pub(crate) fn keeps_alike(&self, backup: &Manifest) -> bool {
-        let timed = self.retention.filter(|retention| retention.seconds.is_some());
-        timed.is_some() && backup.writer().is_some_and(|writer| writer.retention == timed)
+    /// Whether this one goes on with another cluster's writer, and keeps at least as much. The clusters that share a location have one
+    /// writer in this sense; any other has to have the same name.
+    #[must_use]
+    pub fn succeeds(&self, earlier: &Self) -> bool {
+        let is_locations = |writer: &Self| writer.name.starts_with(LOCATION_WRITER_PREFIX);
+        let keeps_enough = self.retention.zip(earlier.retention).is_some_and(|(own, other)| {
+            own.seconds.is_some() && own.seconds >= other.seconds && own.fulls >= other.fulls
+        });
+        keeps_enough && (self.name == earlier.name || is_locations(self) && is_locations(earlier))
     }
 }
 

@@ -19,6 +19,7 @@ use std::time::Duration;
 use althing_admin::ProblemReason;
 use althing_admin::client::AdminError;
 use althing_admin::tenants::KeyspaceQuery;
+use althing_admin::transfer::LOCATION_WRITER_PREFIX;
 use althing_crds::{
     BackupRunStatus, KeyspaceReplacement, RaftBackup, RaftBackupSchedule, RaftRestore, RestorableWindow, names,
 };
@@ -170,7 +171,9 @@ fn schedule_of(backup: &RaftBackup) -> Option<&OwnerReference> {
 fn writer(backup: &RaftBackup) -> String {
     let (namespace, cluster) = (namespace_of(backup), &backup.spec.cluster_ref.name);
     match schedule_of(backup) {
-        Some(own) if own.name == names::cluster_schedule(cluster) => format!("cluster/{namespace}/{cluster}"),
+        Some(own) if own.name == names::cluster_schedule(cluster) => {
+            format!("{LOCATION_WRITER_PREFIX}{namespace}/{cluster}")
+        }
         Some(schedule) => format!("schedule/{namespace}/{}", schedule.name),
         None => {
             let series = backup.annotations().get(names::ANNOTATION_BACKUP_SERIES).cloned();

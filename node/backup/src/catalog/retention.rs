@@ -57,35 +57,29 @@ pub(crate) fn expired_for<'a>(backups: &'a [Manifest], writer: &Writer, now: u64
     gone
 }
 
-/// What a writer may delete among the backups by a tenant's earlier clusters, which may be gone: those of writers with the same
-/// retention, once its `own` fulfil that.
-pub(crate) fn superseded<'a>(own: &[Manifest], others: &'a [Manifest], writer: &Writer, now: u64) -> Vec<&'a Manifest> {
-    let seconds = writer.retention.and_then(|retention| retention.seconds);
-    let is_old = |full: &&Manifest| seconds.is_some_and(|seconds| made(full).saturating_add(seconds) <= now);
-    let fulls = own
-        .iter()
-        .filter(|backup| backup.is_full() && writer.has_written(backup));
-    let has_enough = writer
-        .retention
-        .is_some_and(|retention| fulls.clone().count() >= retention.fulls as usize);
-    let Some(base) = fulls
-        .filter(is_old)
-        .max_by_key(|full| made(full))
-        .filter(|_| has_enough)
-    else {
-        return Vec::new();
-    };
-    let later = others.iter().filter(|backup| made(backup) > made(base));
+/// What a writer that keeps no time before `since` may delete among the backups by other clusters: those of this tenant by the writers
+/// that it [succeeds](Writer::succeeds), unless their cluster has saved it later.
+pub(crate) fn superseded(others: &[Manifest], writer: &Writer, uid: &str, since: u64) -> Vec<Manifest> {
+    let later = others.iter().filter(|backup| made(backup) > since);
     let active = BTreeSet::from_iter(later.map(|backup| &backup.cluster));
-    let is_same_tenant = |backup: &Manifest| {
-        backup
-            .tenant()
-            .zip(base.tenant())
-            .is_some_and(|(one, own)| one.uid == own.uid)
+    let is_superseded = |backup: &&Manifest| {
+        !active.contains(&backup.cluster)
+            && backup.tenant().is_some_and(|tenant| tenant.uid == uid)
+            && backup.writer().is_some_and(|earlier| writer.succeeds(earlier))
     };
-    let is_superseded =
-        |backup: &&Manifest| !active.contains(&backup.cluster) && is_same_tenant(backup) && writer.keeps_alike(backup);
-    others.iter().filter(is_superseded).collect()
+    others.iter().filter(is_superseded).cloned().collect()
+}
+
+/// The time of the full backup with which a writer's own backups fulfil its retention, once they do.
+pub(crate) fn fulfilled_since(own: &[Manifest], writer: &Writer, now: u64) -> Option<u64> {
+    let retention = writer.retention?;
+    let is_counted = |backup: &&Manifest| backup.is_full() && writer.has_written(backup);
+    let (times, since) = (
+        own.iter().filter(is_counted).map(made),
+        now.checked_sub(retention.seconds?)?,
+    );
+    let has_enough = times.clone().count() >= retention.fulls as usize;
+    times.filter(|time| has_enough && *time <= since).max()
 }
 
 /// Those of these backups of one keyspace that may be deleted at a time (seconds since 1970), in the order in which to delete

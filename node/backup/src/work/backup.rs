@@ -299,12 +299,15 @@ impl Backups<'_> {
         for folder in &folders {
             self.storage.delete(folder).await?;
         }
-        let superseded = catalog::superseded(&manifests, &stored.others, self.writer, (self.now)());
-        crate::departed::delete_all(self.storage, superseded.into_iter().cloned().collect()).await?;
+        let since = catalog::fulfilled_since(&manifests, self.writer, (self.now)());
         let gone: BTreeSet<&String> = folders.iter().collect();
         manifests.retain(|manifest| self.writer.has_written(manifest) && !gone.contains(&manifest.folder()));
         // Segments that stay as they are can be restored too.
         drop(self.merge(&manifests).await);
+        if let Some((tenant, since)) = self.tenant.zip(since) {
+            let superseded = catalog::superseded(&stored.others, self.writer, &tenant.uid, since);
+            crate::departed::delete_all(self.storage, superseded).await?;
+        }
         Ok(folders)
     }
 

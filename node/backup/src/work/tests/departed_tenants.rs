@@ -133,15 +133,20 @@ async fn a_tenant_is_deleted_under_each_name_once_it_has_left_the_index_and_the_
 }
 
 #[tokio::test]
-async fn the_next_home_ends_the_backups_of_a_cluster_that_is_gone_if_their_writer_keeps_the_same_time() {
-    for (is_purged, fulls, kept) in [(false, 1, 2), (true, 1, 2), (false, 4, 3)] {
+async fn the_next_home_ends_the_backups_of_a_cluster_that_is_gone_but_none_of_another_schedule_or_a_longer_retention() {
+    for (is_purged, fulls, kept) in [(false, 1, 3), (true, 1, 3), (false, 4, 4)] {
         let week = |name: &str, days| {
             let seconds = Some(days * DAY);
             BackupWriter::new(Some(name.to_owned()), Some(Retention { fulls, seconds }))
         };
-        let (storage, next) = (in_memory(""), week("next", 7));
-        for writer in [&week("gone", 7), &week("monthly", 30), &UNNAMED] {
-            save(&storage, "near", 2, writer, DAY).await;
+        let (storage, next) = (in_memory(""), week("cluster/shop/next", 7));
+        for writer in [
+            week("cluster/shop/gone", 7),
+            week("cluster/shop/old", 30),
+            week("schedule/shop/weekly", 7),
+            UNNAMED.clone(),
+        ] {
+            save(&storage, "near", 2, &writer, DAY).await;
         }
         let left = async || {
             let backups = storage.manifests("near").await.unwrap();
@@ -166,7 +171,7 @@ async fn the_next_home_ends_the_backups_of_a_cluster_that_is_gone_if_their_write
         // A recovery long after the loss does not end the earlier times at once.
         save_next("near", 2, 20).await;
         save_next("near", 2, 26).await;
-        assert_eq!(left().await, 3);
+        assert_eq!(left().await, 4);
         if is_purged {
             let purged = PurgedTenant {
                 name: "near".to_owned(),
