@@ -458,6 +458,7 @@ impl World {
             ];
             status.conditions = from_value(conditions(&all)).unwrap();
             if answers {
+                status.ready_members = cluster.spec.members;
                 let own = Vec::from_iter(
                     self.tenants
                         .iter()
@@ -623,6 +624,20 @@ proptest! {
             let is_needed = world.tenants.values().any(|one| one.cluster == *name);
             prop_assert!(if world.pool.spec.drain.contains(name) { is_needed } else { cluster.spec.version == "0.2.2" }, "{name}");
         }
+    }
+}
+
+#[test]
+fn a_claim_waits_until_a_new_cluster_has_the_members_for_its_replicas() {
+    let mut world = World::new();
+    world.settle();
+    world.declare(BLUE, None);
+    for (ready, layouts) in [(1, 0), (1, 0), (2, 0), (3, 1)] {
+        let status = world.clusters.get_mut("pool-1").unwrap().status.as_mut().unwrap();
+        let forming = conditions(&[("Available", true, "AsDeclared"), ("Ready", false, "ScalingUp")]);
+        (status.ready_members, status.conditions) = (ready, from_value(forming).unwrap());
+        world.reconcile_claim(BLUE, true);
+        assert_eq!(world.layouts.len(), layouts, "{ready}");
     }
 }
 

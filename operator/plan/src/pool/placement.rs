@@ -94,7 +94,7 @@ impl<'a> Placement<'a> {
     /// Why a cluster does not get the next claim.
     pub(super) fn closure(&self, name: &str, cluster: &PoolCluster) -> Option<String> {
         let quota = bytes(&self.view.pool.spec.tenants.quota);
-        let other = match (cluster.health, self.dedication(cluster)) {
+        let other = match (cluster.readiness(), self.dedication(cluster)) {
             (_, Some(layout)) => Some(format!("it is dedicated to {layout}")),
             (ClusterHealth::Starting, _) => Some("it is starting".to_owned()),
             (ClusterHealth::Silent, _) => Some("it does not answer".to_owned()),
@@ -123,7 +123,7 @@ impl<'a> Placement<'a> {
     /// Among the clusters of a `health`.
     pub(super) fn choose(&self, layout: &str, quota: u64, health: &[ClusterHealth]) -> Option<&'a str> {
         let fit = self.view.clusters.iter().filter(|(name, cluster)| {
-            health.contains(&cluster.health)
+            health.contains(&cluster.readiness())
                 && self.exclusion(name, cluster).is_none()
                 && self.permits(layout, name, cluster)
                 && self.room(self.load(name), cluster.quota_budget, quota) > 0

@@ -56,6 +56,8 @@ pub struct PoolCluster {
     /// The layout for which it was created.
     pub dedicated_to: Option<String>,
     pub(super) is_deleting: bool,
+    /// Whether it has no tenant, and too few members for the replicas of one. Its first member serves alone.
+    is_forming: bool,
     pub(super) quota_budget: u64,
     /// Why it gets no further tenant, however few it has.
     pub(super) unfit: Option<String>,
@@ -109,6 +111,9 @@ impl PoolCluster {
             is_own: annotation(names::ANNOTATION_CREATED_BY_POOL).is_some(),
             dedicated_to: annotation(names::ANNOTATION_DEDICATED_TO),
             is_deleting: cluster.metadata.deletion_timestamp.is_some(),
+            is_forming: health == ClusterHealth::Changing
+                && status.tenants.unwrap_or(0) == 0
+                && status.ready_members < spec.members.min(pool.spec.tenants.replicas),
             quota_budget: quota_budget(spec, pool.spec.tenants.replicas),
             unfit,
             trouble: trouble.map(|one| one.message.clone()),
@@ -120,6 +125,15 @@ impl PoolCluster {
                 .filter(|_| has_location)
                 .map(|backup| backup.promotion.clone()),
             volumes: spec.volume_retention.when_deleted,
+        }
+    }
+
+    /// How it is for a new tenant.
+    pub(super) fn readiness(&self) -> ClusterHealth {
+        if self.is_forming {
+            ClusterHealth::Starting
+        } else {
+            self.health
         }
     }
 }
