@@ -152,6 +152,11 @@ impl Gate {
             Err(access_refused(AccessError::Denied))
         } else if is_admitted(&*self.keyspace, common_name) {
             Ok(())
+        } else if self.logins.keyspace() == "default" {
+            Err(tonic::Status::permission_denied(format!(
+                "{}: keyspace \"default\" is closed to this client; use the endpoint and the certificate of a tenant's Secret",
+                AccessError::Denied
+            )))
         } else {
             Err(tonic::Status::permission_denied(format!(
                 "{}: keyspace {:?} needs a certificate of its own; see \"Keep tenants apart\" in docs/concepts/tenants.md",

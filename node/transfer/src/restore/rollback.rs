@@ -176,6 +176,9 @@ pub(super) async fn roll_back(
     };
     if stage.has_logins() {
         restored.clients = Clients::Users;
+    } else if serving.is_some() {
+        // It has kept its users, so none are missing.
+        restored.clients = Clients::All;
     }
     Ok(report(endpoints, folder.name(), &restored, history))
 }
