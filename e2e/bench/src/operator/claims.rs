@@ -16,11 +16,9 @@ use super::super::load::Clock;
 use super::super::report::{median, mib, table};
 use super::install::RESOURCES;
 use super::layouts::wait_ready;
-use super::nodes::Nodes;
-use super::{CLIENTS, Clusters, Measured, Options, with_operator};
+use super::{CLIENTS, Clusters, Measured, Options, PER_NAMESPACE, beside_nodes, with_operator};
 
 const CLUSTERS: u32 = 10;
-const PER_NAMESPACE: u32 = 10;
 /// The pool's name and namespace. Its clusters get the names that the simulated members expect.
 const POOL: &str = "bench";
 /// Single claims that are added to each number, one in each [`WINDOW`].
@@ -97,13 +95,7 @@ pub fn claims(options: &Options, counts: &[u32]) -> Result<ClaimReport> {
             }
             Ok(runs)
         };
-        let runs = runtime.block_on(async {
-            tokio::select! {
-                why = Nodes::new(client).run() => Err(why),
-                runs = all => runs,
-            }
-        });
-        let runs = runs.map_err(|why| measured.operator.blame(&why))?;
+        let runs = beside_nodes(measured, client, runtime, all)?;
         step.done();
         Ok(ClaimReport {
             cores: std::thread::available_parallelism().map_or(0, usize::from),

@@ -16,8 +16,7 @@ use super::super::load::Clock;
 use super::super::report::{mib, table};
 use super::install::RESOURCES;
 use super::members::cluster_name;
-use super::nodes::Nodes;
-use super::{CLIENTS, Cluster, Clusters, Measured, Options, declare, with_operator};
+use super::{CLIENTS, Cluster, Clusters, Measured, Options, beside_nodes, declare, with_operator};
 
 /// Longer than the time between two regular checks of a layout, so that a phase has all that follows from it.
 const SETTLE: Duration = Duration::from_secs(12);
@@ -103,13 +102,7 @@ pub fn layouts(options: &Options, counts: &[u32]) -> Result<LayoutReport> {
             }
             Ok(runs)
         };
-        let runs = runtime.block_on(async {
-            tokio::select! {
-                why = Nodes::new(client).run() => Err(why),
-                runs = all => runs,
-            }
-        });
-        let runs = runs.map_err(|why| measured.operator.blame(&why))?;
+        let runs = beside_nodes(measured, client, runtime, all)?;
         step.done();
         Ok(LayoutReport {
             cores: std::thread::available_parallelism().map_or(0, usize::from),

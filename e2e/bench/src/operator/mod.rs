@@ -106,6 +106,22 @@ fn with_operator<T>(program: &Path, measure: impl FnOnce(&Measured, &Client, &Ru
     measure(&measured, &server.client, &runtime)
 }
 
+/// Does some work while simulated nodes run the operator's pods.
+fn beside_nodes<T>(
+    measured: &Measured,
+    client: &Client,
+    runtime: &Runtime,
+    work: impl Future<Output = Answer<T>>,
+) -> Result<T> {
+    let done = runtime.block_on(async {
+        tokio::select! {
+            why = Nodes::new(client).run() => Err(why),
+            done = work => done,
+        }
+    });
+    done.map_err(|why| measured.operator.blame(&why))
+}
+
 /// Declares all clusters at once, and measures the operator until they are Ready, and then while nothing changes.
 ///
 /// # Errors
@@ -119,13 +135,7 @@ pub fn operator(options: &Options) -> Result<Report> {
 fn clusters(options: &Options, measured: &Measured, client: &Client, runtime: &Runtime) -> Result<Report> {
     let step = Step::begin(format!("{} clusters", options.clusters));
     let begin = measured.sample()?;
-    let ready = runtime.block_on(async {
-        tokio::select! {
-            why = Nodes::new(client).run() => Err(why),
-            ready = declare(client, options, &step) => ready,
-        }
-    });
-    let ready = ready.map_err(|why| measured.operator.blame(&why))?;
+    let ready = beside_nodes(measured, client, runtime, declare(client, options, &step))?;
     let end = measured.sample()?;
     step.done();
 

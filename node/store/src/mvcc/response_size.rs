@@ -2,9 +2,9 @@
 
 use crate::mvcc::exec::Path;
 use crate::mvcc::index::{IndexCursor, LOOKS_MAX};
-use crate::mvcc::view::{COLLECTED_MIN, View, limit_of, rows_wanted};
+use crate::mvcc::view::{COLLECTED_MIN, View, is_within, limit_of, needs_values, rows_wanted};
 use crate::mvcc::{ChangeQuery, Mvcc, State};
-use crate::ops::{Command, Delete, KeyRange, Op, Put, Range, Revision, SortTarget, Txn};
+use crate::ops::{Command, Delete, KeyRange, Op, Put, Range, Revision, Txn};
 use crate::state::StateStore;
 use bytes::Bytes;
 
@@ -75,16 +75,14 @@ impl State {
             return 0;
         }
         let named = range.revision.map(|revision| revision.0).filter(|named| *named > 0);
-        let has_values = !range.keys_only || matches!(range.sort, Some((SortTarget::Value, _)));
-        let (min, max) = range.mod_revision;
+        let has_values = needs_values(range);
         let (mut rows, mut stored, mut returned, mut largest) = (0, 0, 0, 0);
         let view = View {
             index: &self.index,
             delta: None,
         };
         view.each_while(&range.keys, named.unwrap_or(self.record.current), |key, change| {
-            let revision = change.place().id.main;
-            if revision >= min && (max == 0 || revision <= max) {
+            if is_within(change.place().id.main, range.mod_revision) {
                 let bytes = returned_bytes(if has_values { change.bytes() } else { key.len() as u64 });
                 returned += bytes;
                 largest = bytes.max(largest);
