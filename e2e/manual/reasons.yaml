@@ -116,7 +116,7 @@ sections:
       Restoring RestoreFailed: A restore is under way, or fails; for a layout also that of its cluster. Clients are refused.
       SharedLocation: Another cluster saves the same tenants to this storage, or is their home. Give the copy another folder.
       NoLocation: The cluster has no bucket in `spec.backup`. Move the schedule's storage there.
-      LocationPending: A new cluster or tenant waits until the backup location has said that its name is free.
+      LocationPending: A new cluster or tenant waits until the backup location has found its name free, and recorded it.
       HomeElsewhere: The tenant's home is another cluster, and this is its standby, or the location belongs to another site. The message says how to get it.
       HandingOver: The tenant is closed while it passes between two sites.
       BackupFailed FollowFailed TestFailed: The schedule's full backup, continuous backup or restore test failed.

@@ -46,6 +46,8 @@ pub enum ClosureStep {
     Reopen,
     /// Leaves it closed, and without keys.
     Discard,
+    /// Has a new keyspace serve empty, if it [awaits only that](crate::tenants::TenantInfo::awaits_home). It has no generation.
+    Open,
 }
 
 /// A keyspace that is being closed, or is closed and has its keys.

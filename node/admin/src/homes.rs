@@ -70,7 +70,7 @@ pub enum NameStanding {
     Reserved,
     /// Its tenant is this cluster's.
     Here,
-    /// The same, and its keyspace is closed until a person's restore or import has filled it.
+    /// The same, and its keyspace is closed until a person's restore or import has filled it, or the agent has opened it empty.
     Awaited,
     /// Its tenant is being handed over to the cluster of this id.
     Leaving(String),

@@ -127,6 +127,10 @@ pub struct KeyspaceRequest {
     /// unchanged, so that a request which knows nothing of the load does not end it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub loading: bool,
+    /// Whether a new keyspace is closed until the cluster's agent has recorded its name in the backup location, and
+    /// [opens](crate::closure::ClosureStep::Open) it empty. Ignored for one that exists, with `loading`, and during an upgrade.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_home: bool,
     /// The authorities of its own clients, in PEM. Their certificates open its port and nothing else. Absent: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_authorities: Option<String>,
@@ -295,6 +299,7 @@ impl KeyspaceStatus {
             reads: self.reads.clone(),
             limits: self.limits,
             loading: false,
+            awaits_home: false,
             client_authorities: self.client_authorities.clone(),
             retention_seconds: self.retention.map(|retention| retention.seconds),
             history: self.history.unwrap_or_default(),
@@ -463,6 +468,7 @@ mod tests {
                 ..KeyspaceLimits::default()
             },
             loading: false,
+            awaits_home: false,
             client_authorities: Some("PEM".into()),
             access: None,
             retention_seconds: Some(7200),

@@ -145,6 +145,9 @@ pub struct TenantInfo {
     /// Present if it is closed with its keys, or about to be, because its home passes to another site.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub closure: Option<Closure>,
+    /// Whether it is new, and closed only until the backup location has recorded its name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_home: bool,
 }
 
 /// Whether a tenant serves, by the shard map.

@@ -77,11 +77,12 @@ impl ClosingKeyspace<'_> {
             }
             ClosureStep::Reopen => self.update(|map| map.reopen(id, generation)).await,
             ClosureStep::Discard => self.update(|map| map.discard_closed(id, generation)).await,
+            ClosureStep::Open => self.update(|map| Ok(map.open(id))).await,
         }
     }
 }
 
-/// Freezes or closes a tenant whose home passes to another site, opens it again, or drops the keys that it has kept
+/// Freezes or closes a tenant whose home passes to another site, opens it again, or drops the keys that it has kept; or opens a new one
 #[utoipa::path(post, path = CLOSURE_PATH, request_body = ClosureRequest,
     params(("name" = String, Path, description = "name of the keyspace")), responses(
     (status = 200, description = "the tenant as it is now", body = TenantInfo),

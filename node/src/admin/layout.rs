@@ -273,7 +273,7 @@ pub(super) async fn put_keyspace(
     Query(query): Query<KeyspaceQuery>,
     Json(request): Json<KeyspaceRequest>,
 ) -> Result<Json<KeyspaceStatus>, ApiError> {
-    let wanted = spec(request)?;
+    let (awaits_home, wanted) = (request.awaits_home, spec(request)?);
     check_uid(query.uid.as_deref())?;
     super::host_names::check_new_keyspace(&context, &name, !query.temporary).await?;
     let closed = if wanted.loading {
@@ -299,6 +299,9 @@ pub(super) async fn put_keyspace(
         // Of reads alone, absence means that they are left as they are.
         if let Some((_, present)) = state.keyspace(&name) {
             wanted.reads = wanted.reads.or_else(|| present.reads.clone());
+        }
+        if awaits_home && !wanted.loading {
+            return map.put_awaiting_home(&name, &wanted);
         }
         map.put_keyspace(&name, &wanted, query.temporary, query.uid.as_deref())
     };

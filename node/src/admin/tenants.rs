@@ -135,6 +135,7 @@ pub(super) fn info(map: TenantMap<'_>, id: KeyspaceId) -> TenantInfo {
     }
     (info.name, info.keyspace_id, info.port) = (record.name.clone(), id.0, record.port);
     (info.uid, info.temporary) = (tenant.uid, tenant.temporary);
+    info.awaits_home = tenant.awaits_home && info.phase == TenantPhase::Loading;
     info.closing = map.awaited_close(id).is_some();
     info.closure = map.closure(id).map(|closure| Closure {
         generation: closure.generation,

@@ -14,12 +14,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use althing_admin::tenants::TenantList;
+use althing_admin::tenants::{TenantInfo, TenantList};
 use althing_backup::heartbeats;
 use althing_backup::homes::{self, ClusterView, HomeDuty, HomeRecords, OwnCluster};
 use althing_backup::owners::name_of;
 use althing_backup::storage::Storage;
 use futures::StreamExt;
+use futures::future::select;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
@@ -73,6 +74,8 @@ struct Agent<'a> {
     switches: Semaphore,
     /// When a tenant was last saved and closed.
     handed_over_at: Cell<Instant>,
+    /// The highest one that a round has listed.
+    last_keyspace_id: Cell<u32>,
     /// Of the last round.
     assignments: RefCell<Vec<Assignment>>,
     has_assigned: Notify,
@@ -99,6 +102,7 @@ pub async fn run(request: &AgentRequest, endpoints: &Endpoints, frontend: &dyn F
             readers: Semaphore::new(READERS_MAX),
             switches: Semaphore::new(SWITCHES_MAX),
             handed_over_at: Cell::new(Instant::now()),
+            last_keyspace_id: Cell::default(),
             assignments: RefCell::default(),
             has_assigned: Notify::new(),
             has_news: Notify::new(),
@@ -126,7 +130,19 @@ impl Agent<'_> {
             // A thousand duties that end share few rounds.
             let least = round / 20;
             tokio::time::sleep(least).await;
-            let _ = timeout(pause.saturating_sub(least), self.has_news.notified()).await;
+            let news = select(Box::pin(self.has_news.notified()), Box::pin(self.new_tenant()));
+            drop(timeout(pause.saturating_sub(least), news).await);
+        }
+    }
+
+    /// Ends when a tenant awaits its home that the last round has not seen. Asking the members costs no request to the location.
+    async fn new_tenant(&self) {
+        loop {
+            tokio::time::sleep(self.request.round / 5).await;
+            let is_new = |tenant: &TenantInfo| tenant.awaits_home && tenant.keyspace_id > self.last_keyspace_id.get();
+            if self.tenants().await.is_some_and(|list| list.tenants.iter().any(is_new)) {
+                return;
+            }
         }
     }
 
@@ -152,6 +168,8 @@ impl Agent<'_> {
         let (own, listed_at) = (&self.request.cluster, Instant::now());
         let standbys = self.state.lock().standby_states();
         let (list, began) = (self.tenants().await, Instant::now());
+        let ids = list.iter().flat_map(|list| &list.tenants).map(|one| one.keyspace_id);
+        self.last_keyspace_id.update(|last| ids.max().unwrap_or(last));
         let view = ClusterView {
             own,
             list: list.as_ref(),

@@ -25,7 +25,7 @@ use crate::cluster::apply::{exactly, namespace_of};
 use crate::context::Context;
 use crate::error::{Error, is_not_found};
 
-/// A name was free so long ago at most when a tenant gets it. That is a round of the agent and two turns of the cluster.
+/// A name was free so long ago at most when its keyspace is created. That is a round of the agent and two turns of the cluster.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(30);
 /// An agent that has failed for so long is started again: only a new pod gets a Secret's corrected credentials.
 const FAILURE_TIME_MAX: Duration = Duration::from_secs(60);

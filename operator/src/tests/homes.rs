@@ -110,7 +110,7 @@ async fn a_new_cluster_waits_for_its_location_and_is_a_standby_until_a_promotion
 }
 
 #[tokio::test]
-async fn a_tenant_begins_open_only_if_a_recent_report_says_that_its_name_is_free() {
+async fn a_tenant_is_created_for_its_agent_to_open_only_if_a_recent_report_says_that_its_name_is_free() {
     let (mut harness, agent) = with_location(172).await;
     harness.declare("blue", 0, json!({"keyspace": "blue"}));
     for (report, reason) in [
@@ -126,7 +126,7 @@ async fn a_tenant_begins_open_only_if_a_recent_report_says_that_its_name_is_free
     }
     agent.tell(&mut harness, names(&json!({}))).await;
     harness.settle_layout("blue").await;
-    assert!(!is_closed(&harness, "blue"));
+    assert!(!is_closed(&harness, "blue") && harness.group().layout.keyspaces["blue"].request.awaits_home);
 
     // One that serves needs no location.
     harness.restart();

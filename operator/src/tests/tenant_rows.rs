@@ -42,6 +42,7 @@ impl Group {
             let (status, is_deleted) = (self.keyspace(name, keyspace), self.rows.deleted.contains_key(name));
             TenantInfo {
                 closure: None,
+                awaits_home: false,
                 name: name.clone(),
                 uid: keyspace.uid.clone().unwrap_or(tenants::state_id(&cluster, status.id)),
                 keyspace_id: status.id,

@@ -42,6 +42,8 @@ pub enum HomeDuty {
         /// Whether the site may create names.
         is_due: bool,
     },
+    /// It is new, and the table has its name now: have it serve empty.
+    OpenEmpty,
     /// Save its last changes, and close it.
     HandOver {
         /// What it is closed for.
@@ -131,6 +133,9 @@ impl HomeTable {
                     generation,
                     is_forced: false,
                 })
+            }
+            NameStanding::Awaited if tenant.awaits_home && tenant.uid == uid && home.state == HomeState::Importing => {
+                Some(HomeDuty::OpenEmpty)
             }
             NameStanding::Leaving(_) if is_live(tenant) => Some(HomeDuty::HandOver {
                 generation,

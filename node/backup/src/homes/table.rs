@@ -112,7 +112,7 @@ pub(super) struct Holder {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) enum HomeState {
-    /// It was born closed, for a restore or an import. So it never begins empty.
+    /// It was born closed, and has not served. Only the keyspace knows whether it may begin empty, or awaits a restore or an import.
     Importing,
     /// Its home has taken it over, and has not served it yet.
     Loading,
@@ -438,7 +438,7 @@ impl HomeTable {
             if home.state != HomeState::Serving {
                 (home.state, home.served) = (HomeState::Serving, home.generation);
             }
-        } else if is_here && home.state == HomeState::Importing {
+        } else if is_here && home.state == HomeState::Importing && !(is_same && home.cluster() == own.id) {
             home = Home::new(&own.id, &tenant.uid, HomeState::Importing);
         } else if is_gone && is_here && home.state == HomeState::Serving {
             home.state = HomeState::Deleted;

@@ -66,6 +66,7 @@ impl Agent<'_> {
             }
             HomeDuty::Adopt(uid) => self.adopt(assignment, uid).await,
             HomeDuty::Found { is_due } => self.found(assignment, *is_due).await,
+            HomeDuty::OpenEmpty => self.closure(assignment, 0, ClosureStep::Open).await,
             HomeDuty::HandOver { generation, is_forced } => self.hand_over(assignment, *generation, *is_forced).await,
             HomeDuty::Reopen => self.end_closure(assignment, ClosureStep::Reopen).await,
             HomeDuty::Forget => {

@@ -156,10 +156,9 @@ impl NameVerdict {
     /// As [`Self::order_obstacle`], for keys that are in no backup. The location has their name first, so that it never begins empty.
     #[must_use]
     pub fn import_obstacle(&self, keyspace: &str) -> Option<Obstacle> {
-        let message = format!("the location of spec.backup has not recorded keyspace {keyspace} yet");
         let is_unrecorded = self.standing == NameStanding::Free && keyspace != DEFAULT_KEYSPACE;
         self.order_obstacle()
-            .or_else(|| is_unrecorded.then(|| obstacle(Reason::LocationPending, message)))
+            .or_else(|| is_unrecorded.then(|| unrecorded(keyspace)))
     }
 
     /// `is_ordered`: a restore or an import is declared for it. `exists`: the keyspace is there, and closed.
@@ -188,6 +187,11 @@ impl NameVerdict {
             | NameStanding::Unrecorded => KeyspaceStart::Refused(obstacle),
         }
     }
+}
+
+pub(crate) fn unrecorded(keyspace: &str) -> Obstacle {
+    let message = format!("the location of spec.backup has not recorded keyspace {keyspace} yet");
+    obstacle(Reason::LocationPending, message)
 }
 
 fn handing_over(keyspace: &str, way: &str) -> Obstacle {

@@ -9,7 +9,7 @@ use althing_crds::{RestoreSource, ShardLayout};
 
 use super::{LayoutObserved, LayoutPlan, LayoutStep, ObservedMap, Obstacle};
 use crate::Reason;
-use crate::backup::homes::{KeyspaceStart, NameVerdict};
+use crate::backup::homes::{KeyspaceStart, NameVerdict, unrecorded};
 
 /// The orders that bring keys to a layout's keyspace, beside its own `spec.restoreFrom`.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -75,6 +75,8 @@ pub(super) fn await_keys(
     for (step, _) in &mut plan.steps {
         if let LayoutStep::Put(request) = step {
             request.loading = present.is_none() && (is_ordered || start != KeyspaceStart::AsDeclared);
+            // The report that calls its name free may be outdated.
+            request.awaits_home = present.is_none() && !request.loading && loads.verdict.is_some();
         }
     }
     match start {
@@ -87,6 +89,9 @@ pub(super) fn await_keys(
             *plan = LayoutPlan::obstacle(obstacle.reason, obstacle.message, obstacle.stuck);
             return None;
         }
+    }
+    if source.is_none() && observed.tenant.named.as_ref().is_some_and(|named| named.awaits_home) {
+        plan.obstacle = Some(unrecorded(&layout.spec.keyspace));
     }
     let (source, is_inherited) = (present.and(source)?.clone(), layout.spec.restore_from.is_none());
     plan.obstacle = Some(Obstacle {

@@ -27,6 +27,7 @@ pub fn request(desired: &ValidatedLayout) -> KeyspaceRequest {
         reads: desired.reads.as_ref().map(reads),
         limits: limits(desired.limits),
         loading: false,
+        awaits_home: false,
         client_authorities: None,
         access: None,
         retention_seconds: desired.retention.map(|retention| retention.as_secs()),

@@ -182,6 +182,36 @@ async fn the_same_files_at_a_second_site_get_nothing() {
 }
 
 #[tokio::test]
+async fn of_two_clusters_that_create_a_name_by_outdated_reports_one_opens_it() {
+    let create = |cluster: &mut Cluster| {
+        let new = tenant("new", cluster.own.id.parse().unwrap(), 9).0;
+        cluster.has(
+            &TenantInfo {
+                awaits_home: true,
+                ..new
+            },
+            TenantPhase::Loading,
+        );
+    };
+    let (storage, mut first, _) = first_day().await;
+    let mut peer = Cluster::declared(2, "next", &[1]);
+    [&mut first, &mut peer].into_iter().for_each(create);
+    assert_eq!(peer.duty(&storage, "new").await, Some(HomeDuty::OpenEmpty));
+    assert_eq!(first.duty(&storage, "new").await, None);
+
+    let (storage, mut first, _) = first_day().await;
+    let mut second = Cluster::declared(5, "cp", &[]).promoted(&[1]);
+    second.round(&storage).await;
+    [&mut first, &mut second].into_iter().for_each(create);
+    assert_eq!(first.duty(&storage, "new").await, None);
+    assert_eq!(second.duty(&storage, "new").await, Some(HomeDuty::OpenEmpty));
+    assert!(matches!(
+        first.duty(&storage, "new").await,
+        Some(HomeDuty::Follow { .. })
+    ));
+}
+
+#[tokio::test]
 async fn of_two_sites_that_begin_or_are_promoted_at_once_one_gets_the_names() {
     let storage = in_memory("");
     let [one, other] = [5, 6].map(|number| Cluster::declared(number, "cp", &[]));

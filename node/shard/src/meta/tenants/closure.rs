@@ -2,7 +2,7 @@
 
 use super::{TenantChange, TenantError, TenantMap, TenantRecord, TenantState};
 use crate::map::{FeatureLevel, KeyspaceId, KeyspaceRecord, KeyspaceState, RetainedHistory};
-use crate::meta::Counters;
+use crate::meta::{Counters, KeyspaceSpec};
 use althing_store::FREEZE_BIT;
 use althing_store::partition::RevisionSource;
 use serde::{Deserialize, Serialize};
@@ -194,6 +194,36 @@ impl TenantMap<'_> {
             saved_revision: None,
         };
         self.keep_closed(id, closed, change)
+    }
+
+    /// As [`Self::put_keyspace`], but a new keyspace is closed until [`Self::open`].
+    ///
+    /// # Errors
+    /// As [`Self::put_keyspace`].
+    pub fn put_awaiting_home(self, name: &str, spec: &KeyspaceSpec) -> Result<TenantChange, TenantError> {
+        // Members of an earlier release could not open it.
+        let awaits_home = self.state.keyspace(name).is_none() && self.level() >= FeatureLevel::CLOSED;
+        let spec = KeyspaceSpec {
+            loading: awaits_home,
+            ..spec.clone()
+        };
+        let mut change = self.put_keyspace(name, &spec, false, None)?;
+        if awaits_home {
+            let (id, tenant) = self.next_tenant(false);
+            change.put_tenant(id, Some(&TenantRecord { awaits_home, ..tenant }));
+        }
+        Ok(change)
+    }
+
+    /// Has a keyspace serve empty that awaits its home, unless a load into it has begun.
+    #[must_use]
+    pub fn open(self, id: KeyspaceId) -> TenantChange {
+        let (mut change, mut tenant) = (TenantChange::default(), self.tenant(id));
+        if std::mem::take(&mut tenant.awaits_home) && self.load_into(&self.state.keyspaces[&id].name).is_none() {
+            change.keyspace(self.state, id).loading = false;
+            change.put_tenant(id, Some(&tenant));
+        }
+        change
     }
 
     /// Has a keyspace serve again that was closed for this generation.

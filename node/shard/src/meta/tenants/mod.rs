@@ -149,6 +149,7 @@ impl<'a> TenantMap<'a> {
             has_moved_in: false,
             earlier_move: None,
             closure: None,
+            awaits_home: false,
         })
     }
 
@@ -236,6 +237,7 @@ impl<'a> TenantMap<'a> {
         let present = self.state.keyspace(name).map(|(id, _)| id);
         let (id, mut tenant) = present.map_or_else(|| self.next_tenant(false), |id| (id, self.tenant(id)));
         tenant.temporary |= temporary && present.is_none();
+        tenant.awaits_home &= !spec.loading;
         if let Some(uid) = uid.filter(|_| spec.loading) {
             self.check_uid(uid, present)?;
             tenant.adopt(uid, present.is_some());

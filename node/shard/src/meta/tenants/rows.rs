@@ -45,6 +45,9 @@ pub struct TenantRecord {
     /// Read it by [`TenantMap::closure`](super::TenantMap::closure).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) closure: Option<ClosureRecord>,
+    /// Whether it is new, and closed only until the backup location has recorded its name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_home: bool,
 }
 
 impl TenantRecord {

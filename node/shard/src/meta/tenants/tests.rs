@@ -730,6 +730,39 @@ fn the_history_policies_of_a_keyspace_keep_their_stored_form() {
     }
 }
 
+#[test]
+fn a_new_keyspace_that_awaits_its_home_opens_empty_unless_a_load_is_meant_for_it() {
+    const GREEN: KeyspaceId = KeyspaceId(3);
+    let green = |loading| KeyspaceSpec {
+        loading,
+        port: None,
+        ..layout()
+    };
+    let mut meta = Meta::new();
+    let mut upgrading = meta.clone();
+    upgrading.run(|map| map.put_awaiting_home("green", &green(false)));
+    assert!(!upgrading.0.keyspaces[&GREEN].loading);
+
+    meta.run(|map| Ok(map.raise_level()));
+    meta.run(|map| map.put_awaiting_home("blue", &layout()));
+    for _ in 0..2 {
+        meta.run(|map| map.put_awaiting_home("green", &green(false)));
+    }
+    assert!(!meta.0.keyspaces[&BLUE].loading && meta.0.keyspaces[&GREEN].loading);
+    let (mut restored, mut followed) = (meta.clone(), meta.clone());
+    restored.run(|map| map.put_keyspace("green", &green(true), false, None));
+    let load = LoadSpec {
+        keyspace: "green".to_owned(),
+        order: None,
+        ..rollback(GREEN, "")
+    };
+    followed.run(|map| map.stage(&load, |_| false));
+    for (mut meta, stays_closed) in [(meta, false), (restored, true), (followed, true)] {
+        meta.run(|map| Ok(map.open(GREEN)));
+        assert_eq!(meta.0.keyspaces[&GREEN].loading, stays_closed);
+    }
+}
+
 fn frozen_for_closure() -> (Meta, u64) {
     let mut meta = Meta::new();
     meta.run(|map| Ok(map.raise_level()));

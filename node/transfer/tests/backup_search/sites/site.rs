@@ -259,6 +259,7 @@ impl SiteCluster {
                         &KeyspaceRequest {
                             shards,
                             loading,
+                            awaits_home: !loading,
                             ..KeyspaceRequest::default()
                         },
                     )
