@@ -552,6 +552,20 @@ async fn a_load_that_does_not_fit_the_volume_is_refused_before_a_neighbours_put_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_freeze_of_a_closure_lasts_for_as_long_as_it_is_repeated() {
+    let (nodes, blue) = start(1, layout(1)).await;
+    eventually("it serves", || write(&blue)).await;
+    let freeze = json!({"keyspaceId": 2, "generation": 1, "step": "freeze"});
+    let first = call(&nodes, "POST keyspaces/blue/closure", freeze.clone(), 200).await;
+    assert!(first["closure"]["operation"].is_u64());
+    for _ in 0..althing_admin::staging::FREEZE_SECONDS_MAX + 4 {
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        let again = call(&nodes, "POST keyspaces/blue/closure", freeze.clone(), 200).await;
+        assert_eq!(again["closure"], first["closure"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_standby_that_replaces_keys_which_were_closed_unsaved_leaves_them_as_a_deleted_tenant() {
     let (mut nodes, blue) = start(1, layout(2)).await;
     eventually("it serves", || write(&blue)).await;

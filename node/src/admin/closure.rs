@@ -38,6 +38,7 @@ impl ClosingKeyspace<'_> {
         table.ok_or_else(|| unsealed(self.name, &KeyspaceError::Stopped))
     }
 
+    /// A freeze that is repeated has its whole time again.
     async fn take(&self, generation: u64, step: ClosureStep) -> Result<UpdatedMap, ApiError> {
         let (id, router) = (self.id, KeyspaceRouter::new(self.id, &self.context.layer));
         let stalled = |error: KeyspaceError| unsealed(self.name, &error);
@@ -46,6 +47,7 @@ impl ClosingKeyspace<'_> {
             ClosureStep::Freeze => {
                 let updated = self.update(|map| map.begin_closure(id, generation)).await?;
                 if let Some(closure) = frozen(&updated) {
+                    self.context.renewals.renew(id, self.context.clock.now());
                     let (routes, seal) = (self.routes().await?, closure.operation | FREEZE_BIT);
                     router.seal(&routes, seal).await.map_err(stalled)?;
                 }

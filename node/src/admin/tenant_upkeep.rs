@@ -16,7 +16,7 @@ use althing_raft::ids::{GroupId, Now};
 use althing_routing::platform::Replicas;
 use althing_shard::map::{FeatureLevel, KeyspaceId};
 use althing_shard::meta::MetaChange;
-use althing_shard::meta::tenants::{ClosureRecord, DepartureRecord, InPlaceProgress, TenantChange, TenantMap};
+use althing_shard::meta::tenants::{DepartureRecord, InPlaceProgress, TenantChange, TenantMap};
 use althing_store::codec::encode_command;
 use althing_store::ops::Command;
 use bytes::BytesMut;
@@ -32,7 +32,7 @@ pub(super) const IDLE_AFTER: Duration = Duration::from_secs(4 * RENEW_SECONDS);
 /// Tenants that one loop closes at a time.
 const CLOSES_MAX: usize = 32;
 
-/// When each load was last heard of. A new leader counts from its first look, so no clocks are compared.
+/// When each load, and the freeze of each closure, was last heard of. A new leader counts from its first look, so no clocks are compared.
 #[derive(Default)]
 pub(crate) struct LoadRenewals {
     heard: Mutex<BTreeMap<KeyspaceId, Now>>,
@@ -136,7 +136,10 @@ async fn expire_loads(context: &Context) {
             context.clock.now(),
         );
         let map = context.tenants(&cached);
-        context.renewals.all().retain(|id, _| map.load(*id).is_ok());
+        context
+            .renewals
+            .all()
+            .retain(|id, _| map.load(*id).is_ok() || map.closure(*id).is_some());
         context.renewals.movers.retain(|id| map.load(id).is_ok());
         for departure in frozen_departures(map) {
             let (keyspace, operation) = (&departure.keyspace, departure.operation);
@@ -159,20 +162,10 @@ async fn expire_loads(context: &Context) {
             .iter()
             .filter(|(_, record)| record.frozen.is_some());
         let closures = Vec::from_iter(frozen.filter_map(|(id, _)| Some((*id, map.closure(*id)?))));
-        for (
-            id,
-            ClosureRecord {
-                operation, closed_at, ..
-            },
-        ) in closures
-        {
-            if closed_at.is_none() {
-                let since = before.get(&operation).copied().unwrap_or(now);
-                frozen_since.insert(operation, since);
-                let is_over = now.since(since).as_secs() >= FREEZE_SECONDS_MAX;
-                if is_over && update(context, &|map| map.thaw_closure(id, operation)).await {
-                    tracing::warn!(keyspace = id.0, "the freeze of a promotion has expired");
-                }
+        for (id, closure) in closures.into_iter().filter(|(_, closure)| closure.closed_at.is_none()) {
+            let is_over = context.renewals.silence(id, now).as_secs() >= FREEZE_SECONDS_MAX;
+            if is_over && update(context, &|map| map.thaw_closure(id, closure.operation)).await {
+                tracing::warn!(keyspace = id.0, "the freeze of a promotion has expired");
             }
         }
         for (id, load) in Vec::from_iter(map.loads()) {

@@ -160,39 +160,44 @@ impl Agent<'_> {
         let (tenant, place) = (&assignment.tenant, (&self.request.location, self.storage));
         let endpoints = self.endpoints.of_keyspace(&tenant.name);
         let save = async || {
-            Box::pin(save_and_close(place, &endpoints, self.frontend, tenant, generation)).await?;
+            let _turn = self.readers.acquire().await;
+            Box::pin(save_and_close(
+                place,
+                &endpoints,
+                self.frontend,
+                tenant,
+                generation,
+                is_forced,
+            ))
+            .await?;
             self.handed_over_at.set(Instant::now());
             Ok::<_, TransferError>(())
         };
-        let round = self.request.round;
-        // Its new home would lack each further write, and a freeze expires.
-        let freeze = async || drop(self.closure(assignment, generation, ClosureStep::Freeze).await);
-        let insist = async {
-            loop {
-                freeze().await;
-                let mut next_turn = pin!(self.readers.acquire());
-                let turn = loop {
-                    match timeout(round, &mut next_turn).await {
-                        Ok(turn) => break turn,
-                        Err(_) => freeze().await,
-                    }
-                };
-                let Err(error) = save().await else { break };
-                warn!("keyspace {}: {error}", tenant.name);
-                drop(turn);
-                freeze().await;
-                sleep(round).await;
+        if is_forced {
+            let round = self.request.round;
+            // Its new home would lack each further write, and a freeze expires unless it is repeated.
+            let keep_frozen = async {
+                loop {
+                    drop(self.closure(assignment, generation, ClosureStep::Freeze).await);
+                    sleep(round).await;
+                }
+            };
+            let insist = async {
+                while let Err(error) = save().await {
+                    warn!("keyspace {}: {error}", tenant.name);
+                    sleep(round).await;
+                }
+            };
+            let saved = tokio::select! {
+                saved = unless_stalled(insist, &self.handed_over_at, FORCED_SAVE_TIMEOUT) => saved,
+                never = keep_frozen => never,
+            };
+            if saved.is_none() {
+                warn!("{} has another home, and its last changes are not saved", tenant.name);
+                return self.closure(assignment, generation, ClosureStep::Force).await;
             }
-        };
-        if !is_forced {
-            let _turn = self.readers.acquire().await;
+        } else {
             save().await?;
-        } else if unless_stalled(insist, &self.handed_over_at, FORCED_SAVE_TIMEOUT)
-            .await
-            .is_none()
-        {
-            warn!("{} has another home, and its last changes are not saved", tenant.name);
-            return self.closure(assignment, generation, ClosureStep::Force).await;
         }
         info!("{} is saved up to its last write, and closed", tenant.name);
         Ok(DutyOutcome::Changed)

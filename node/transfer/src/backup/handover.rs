@@ -21,13 +21,14 @@ use crate::location::BackupLocation;
 /// The writer of a tenant that has no backup yet. It deletes nothing.
 const WRITER: &str = "promotion";
 
-/// After a failure the tenant serves on, at the latest when its freeze has expired.
+/// After a failure the tenant serves on, at the latest when its freeze has expired. One that `is_forced` away stays frozen.
 pub(crate) async fn save_and_close(
     (location, storage): (&BackupLocation, &Storage),
     endpoints: &Endpoints,
     frontend: &dyn Frontend,
     tenant: &TenantInfo,
     generation: u64,
+    is_forced: bool,
 ) -> Result<(), TransferError> {
     let (keys, target) = (location.keys()?, endpoints.target()?);
     let request = BackupRequest {
@@ -78,7 +79,7 @@ pub(crate) async fn save_and_close(
         Ok::<_, BackupError>(revision)
     };
     let saved = saved.await;
-    let Some(frozen) = frozen.get() else {
+    let Some(frozen) = frozen.get().filter(|_| saved.is_ok() || !is_forced) else {
         return Ok(saved.map(drop)?);
     };
     let close = ClosureStep::Close {
