@@ -198,6 +198,7 @@ pub(crate) fn explained(
     namespace: &str,
     place: &str,
 ) -> Result<(RaftCluster, Vec<ShardLayout>, Option<ShardLayout>), Error> {
+    let name = name.strip_prefix("raftcluster/").unwrap_or(name);
     let is_cluster = clusters.iter().any(|cluster| cluster.name_any() == name);
     let name = name.strip_prefix(LAYOUT_PREFIX).unwrap_or(name);
     let tenant = layouts

@@ -82,8 +82,8 @@ fn order(cluster: &RaftCluster, named: &[String]) -> Result<(Promotion, Vec<Stri
     ))
 }
 
-/// The layouts of the namespace that an order for these keyspaces concerns, each with its lag. Pure.
-fn standbys(layouts: &[ShardLayout], keyspaces: &[String]) -> Result<Vec<String>, String> {
+/// The layouts of the namespace that an order for these keyspaces concerns, each with its lag. The homes have so many `tenants`. Pure.
+fn standbys(layouts: &[ShardLayout], keyspaces: &[String], tenants: usize) -> Result<Vec<String>, String> {
     let is_standby = |layout: &&ShardLayout| {
         // A name that no home has gets no keyspace.
         let created = layout.status.iter().filter(|status| status.current_shards > 0);
@@ -125,17 +125,28 @@ fn standbys(layouts: &[ShardLayout], keyspaces: &[String]) -> Result<Vec<String>
         };
         format!("{state}: {}{more}", names[..names.len().min(NAMES_MAX)].join(", "))
     };
-    Ok(by_lag.into_iter().map(line).collect())
+    let declared = meant.iter().filter(|layout| layout.spec.keyspace != DEFAULT_KEYSPACE);
+    let undeclared = Some(tenants.saturating_sub(declared.count())).filter(|count| *count > 0 && keyspaces.is_empty());
+    let undeclared = undeclared.map(|count| {
+        format!("without a standby here, so after --force they serve nowhere until their layouts are applied here: {count} more")
+    });
+    Ok(by_lag.into_iter().map(line).chain(undeclared).collect())
 }
 
 async fn new_order(args: &Promote, cluster: &RaftCluster, kubernetes: &Kubernetes) -> Result<Promotion, Error> {
     let (all, homes) = order(cluster, &args.from).map_err(Error::Maintenance)?;
     let layouts = kubernetes.api::<ShardLayout>().list(&ListParams::default()).await;
     let layouts = layouts.map_err(|error| kubernetes.failed("cannot list the layouts", error))?;
+    let others = location(cluster).map_err(Error::Maintenance)?.other_homes;
+    let sources = others.iter().filter(|home| all.from.contains(&home.cluster_id));
+    // Each has a `default`.
+    let tenants = sources
+        .map(|home| usize::try_from(home.keyspaces - 1).unwrap_or(0))
+        .sum();
     print_lines(
         &[
             homes,
-            standbys(&layouts.items, &args.keyspace).map_err(Error::Maintenance)?,
+            standbys(&layouts.items, &args.keyspace, tenants).map_err(Error::Maintenance)?,
         ]
         .concat(),
     )?;
@@ -308,11 +319,12 @@ mod tests {
         ]
         .map(layout);
         assert_eq!(
-            standbys(&layouts, &[]).unwrap(),
+            standbys(&layouts, &[], 2).unwrap(),
             ["not loaded yet: b", "at most 30 s behind: a"]
         );
+        assert!(standbys(&layouts, &[], 7).unwrap()[2].ends_with("are applied here: 5 more"));
         for name in ["own", "typo"] {
-            let refusal = standbys(&layouts, &[name.to_owned()]).unwrap_err();
+            let refusal = standbys(&layouts, &[name.to_owned()], 2).unwrap_err();
             assert!(refusal.contains(&format!("no standby of keyspace {name}")), "{refusal}");
         }
     }

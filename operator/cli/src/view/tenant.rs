@@ -153,7 +153,7 @@ fn backups(status: &ShardLayoutStatus) -> String {
         return "Backups: its home makes them.".to_owned();
     }
     let Some(backup) = &status.backup else {
-        return "Backups: its cluster has no schedule.".to_owned();
+        return "Backups: it has none.".to_owned();
     };
     let Some(window) = &backup.restorable else {
         return "Backups: no schedule has saved it.".to_owned();

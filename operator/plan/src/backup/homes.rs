@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use althing_admin::homes::{HomeReport, NameStanding, OtherHome, PromotionOrder, StandbyProgress};
-use althing_crds::names::{ANNOTATION_RESTORE_INTO, DEFAULT_KEYSPACE};
+use althing_crds::names::{ANNOTATION_RESTORE_INTO, DEFAULT_KEYSPACE, LABEL_POOL};
 use althing_crds::{ClusterBackup, LocationStatus, OtherHomeStatus, Promotion, RaftCluster};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
@@ -69,8 +69,10 @@ fn obstacle(reason: Reason, message: String) -> Obstacle {
 }
 
 fn promote_command(cluster: &RaftCluster, flags: &str) -> String {
+    let meta = &cluster.metadata;
+    let pool = meta.labels.as_ref().and_then(|labels| labels.get(LABEL_POOL));
     let [name, namespace] =
-        [&cluster.metadata.name, &cluster.metadata.namespace].map(|part| part.clone().unwrap_or_default());
+        [pool.or(meta.name.as_ref()), meta.namespace.as_ref()].map(|part| part.map_or("", String::as_str));
     format!("`kubectl althing promote {name} -n {namespace}{flags}`")
 }
 
@@ -194,7 +196,7 @@ pub(crate) fn unrecorded(keyspace: &str) -> Obstacle {
     obstacle(Reason::LocationPending, message)
 }
 
-fn handing_over(keyspace: &str, way: &str) -> Obstacle {
+pub(crate) fn handing_over(keyspace: &str, way: &str) -> Obstacle {
     let message = format!(
         "keyspace {keyspace} is closed while it passes {way}. That needs the bucket of spec.backup, and so does `kubectl althing \
          promote --cancel`, which undoes a planned one"
@@ -207,7 +209,7 @@ fn handing_over(keyspace: &str, way: &str) -> Obstacle {
 pub fn forced_note(cluster: &RaftCluster, keyspace: &str) -> String {
     let id = cluster.status.as_ref().and_then(|status| status.cluster_id.as_deref());
     format!(
-        "keyspace {keyspace} was taken from here by force, and its home may lack the last writes; the backups with the history {} have them",
+        "keyspace {keyspace} was taken from here by force, and its home may lack the last writes; the backups with the history {} have them, unless this layout becomes Degraded",
         id.unwrap_or_default()
     )
 }
@@ -232,7 +234,8 @@ fn standby_obstacle(cluster: &RaftCluster, keyspace: &str, home: &str, standby: 
     let state = match (&standby.failure, standby.is_ordered, standby.current_at) {
         (Some(failure), ..) => format!("its standby here fails: {failure}"),
         (None, true, Some(_)) => {
-            "its standby here serves once that cluster has handed it over, which needs `kubectl althing promote --consent` there"
+            "its standby here serves once that cluster has saved and closed it. That begins with `kubectl althing promote --consent` \
+             there, and its RaftCluster tells of a failure"
                 .to_owned()
         }
         (None, true, None) => "its standby here is being loaded for a planned promotion".to_owned(),

@@ -9,7 +9,7 @@ use althing_crds::{RestoreSource, ShardLayout};
 
 use super::{LayoutObserved, LayoutPlan, LayoutStep, ObservedMap, Obstacle};
 use crate::Reason;
-use crate::backup::homes::{KeyspaceStart, NameVerdict, unrecorded};
+use crate::backup::homes::{KeyspaceStart, NameVerdict, handing_over, unrecorded};
 
 /// The orders that bring keys to a layout's keyspace, beside its own `spec.restoreFrom`.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -52,6 +52,15 @@ pub(super) fn await_keys(
         .iter()
         .find(|present| present.name == layout.spec.keyspace);
     if present.is_some_and(|present| !present.loading) {
+        // It is frozen, and a person must not thaw it.
+        if observed
+            .tenant
+            .named
+            .as_ref()
+            .is_some_and(|named| named.closure.is_some())
+        {
+            plan.obstacle = Some(handing_over(&layout.spec.keyspace, "to another site"));
+        }
         return None;
     }
     if is_loading(&map.keyspaces, DEFAULT_KEYSPACE)

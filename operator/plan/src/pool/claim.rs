@@ -348,24 +348,9 @@ fn layout_obstacle(layout: &ShardLayout, is_current: bool) -> Result<(), Obstacl
     if holds(all, ConditionKind::Ready) {
         return Ok(());
     }
-    let is_stuck = holds(all, ConditionKind::Degraded);
-    // The layout's message is for one who promotes a single cluster.
-    if let Some(claim) = layout
-        .spec
-        .claim_ref
-        .as_ref()
-        .filter(|_| ready.reason == Reason::HomeElsewhere && !is_stuck)
-    {
-        let message = format!(
-            "its keys serve at another site, and this is their standby until the pool's owner runs `kubectl althing promote {} -n {}`",
-            claim.pool,
-            layout.metadata.namespace.as_deref().unwrap_or_default()
-        );
-        return Err(waits(Reason::HomeElsewhere, message));
-    }
     Err(Obstacle {
         reason: Reason::of_word(&ready.reason).unwrap_or(Reason::NotAsDeclared),
         message: ready.message.clone(),
-        stuck: is_stuck,
+        stuck: holds(all, ConditionKind::Degraded),
     })
 }
