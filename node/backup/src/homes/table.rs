@@ -469,7 +469,8 @@ impl HomeTable {
         // A person has freed the name of a moved tenant, or given an import up.
         let is_freed = |(name, home): &(&String, &Home)| {
             let has_moved = matches!(home.state, HomeState::Moved(_)) && home.former.is_empty();
-            let has_no_keys = has_moved || home.state == HomeState::Importing;
+            // Its former home may have opened it just before a forced promotion.
+            let has_no_keys = has_moved || home.state == HomeState::Importing && self.is_own(own, home.cluster());
             has_no_keys && self.is_own(own, home.heir()) && list.departure(name).is_none() && list.named(name).is_none()
         };
         for name in Vec::from_iter(self.tenants.iter().filter(is_freed).map(|(name, _)| name.clone())) {

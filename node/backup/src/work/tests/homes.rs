@@ -209,6 +209,11 @@ async fn of_two_clusters_that_create_a_name_by_outdated_reports_one_opens_it() {
         first.duty(&storage, "new").await,
         Some(HomeDuty::Follow { .. })
     ));
+
+    // It may have been opened, so its name is not free after a loss.
+    let mut third = Cluster::declared(6, "cp", &[]).promoted(&[5]);
+    third.list();
+    assert_eq!(third.round(&storage).await.standing("new"), Due(None));
 }
 
 #[tokio::test]

@@ -32,6 +32,8 @@ struct Tenure {
     /// The newest of them that was in the bucket before a forced order, and that was reported as saved at any time.
     saved: usize,
     reported: Option<usize>,
+    /// Whether an order has taken it. What it saves afterwards is not owed, also if another order follows.
+    is_given_up: bool,
 }
 
 impl Tenure {
@@ -179,6 +181,7 @@ impl Lineage {
             first_revision: revision,
             seen: vec![(state, revision, time)],
             reported: None,
+            is_given_up: false,
         });
         Some(state)
     }
@@ -186,6 +189,7 @@ impl Lineage {
     /// The bucket has its home's keys up to this revision.
     pub(super) fn note_saved(&mut self, place: &Place, revision: i64) {
         if let Some(tenure) = self.tenures.iter_mut().find(|tenure| tenure.place == *place)
+            && !std::mem::replace(&mut tenure.is_given_up, true)
             && let Some((state, ..)) = tenure.seen.iter().rfind(|(_, at, _)| *at <= revision)
         {
             tenure.saved = *state;
@@ -216,5 +220,6 @@ impl Lineage {
             }
         }
         self.ousted.clear();
+        self.tenures.iter_mut().for_each(|tenure| tenure.is_given_up = false);
     }
 }

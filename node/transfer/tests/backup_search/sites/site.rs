@@ -206,7 +206,13 @@ impl SiteCluster {
         .await;
         // A round that has listed it may still be under way.
         tokio::time::sleep(ROUND * 2).await;
-        let is_free = |standing| matches!(standing, NameStanding::Free | NameStanding::Reserved);
+        // The site that creates names may have given it to its closed copy already.
+        let is_free = |standing| {
+            matches!(
+                standing,
+                NameStanding::Free | NameStanding::Reserved | NameStanding::Elsewhere(_)
+            )
+        };
         eventually("the name is free", async || {
             is_free(self.report().await?.standing(name)).then_some(())
         })
