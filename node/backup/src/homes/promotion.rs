@@ -136,6 +136,10 @@ impl HomeTable {
                 phase: PlannedPhase::Ordered,
             },
         };
+        let is_to_replaced =
+            |promotion: &HomePromotion| order.force && sources.iter().any(|id| is_planned_to(Some(promotion), id));
+        self.names_promotion
+            .take_if(|names| order.keyspaces.is_empty() && is_to_replaced(names));
         for (key, home) in &mut self.tenants {
             let is_named =
                 order.keyspaces.is_empty() || own.keyspace(key).is_some_and(|name| order.keyspaces.contains(name));
@@ -145,6 +149,9 @@ impl HomeTable {
                 home.promotion = Some(promotion.clone());
                 home.former
                     .extend(sources.iter().filter(|_| order.force).map(|id| (*id).clone()));
+            } else if is_named && home.promotion.as_ref().is_some_and(is_to_replaced) {
+                // Its home may have closed it for a cluster that is lost.
+                home.end_promotion();
             }
         }
         let has_names = |id: &&String| self.clusters.get(*id).is_some_and(|source| source.creates_names);

@@ -474,12 +474,13 @@ async fn a_planned_promotion_takes_a_tenant_only_with_its_last_revision_and_then
 }
 
 #[tokio::test]
-async fn either_site_or_a_failing_standby_undoes_a_planned_promotion_before_it_is_taken() {
-    for undoer in ["home", "target", "failure"] {
+async fn either_site_a_failing_standby_or_its_replacement_undoes_a_planned_promotion_before_it_is_taken() {
+    for undoer in ["home", "target", "replacement", "failure"] {
         let (storage, mut home, mut standby, _) = released().await;
         match undoer {
             "home" => home.own.order = None,
             "target" => standby.own.order = None,
+            "replacement" => drop(Cluster::declared(6, "cp", &[]).promoted(&[5]).round(&storage).await),
             _ => drop(standby.standbys.insert("blue".to_owned(), StandbyState::Failed)),
         }
         standby.round(&storage).await;
