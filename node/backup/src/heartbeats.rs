@@ -147,6 +147,8 @@ pub struct HeartbeatWriter<'a> {
     scope: String,
     /// The path, the time and the keyspace ids of the last one.
     last: Option<(String, u64, BTreeSet<u32>)>,
+    /// The folders of the last one's backups.
+    folders: BTreeSet<String>,
 }
 
 impl<'a> HeartbeatWriter<'a> {
@@ -158,6 +160,7 @@ impl<'a> HeartbeatWriter<'a> {
             writer,
             scope: scope(name),
             last: None,
+            folders: BTreeSet::new(),
         }
     }
 
@@ -208,6 +211,7 @@ impl<'a> HeartbeatWriter<'a> {
         let path = format!("{}/{now:020}{}{}.json", series.folder, tag(self.writer), new_id()?);
         let json = serde_json::to_vec(&own).expect("invariant: numbers are valid keys");
         storage.write(&path, json.into()).await?;
+        self.folders = own.keyspaces.values().map(|keyspace| keyspace.name.clone()).collect();
         if let Some((path, time, former)) = self.last.replace((path, now, ids.clone()))
             && time / pace::INTERVAL_SECONDS_MAX == now / pace::INTERVAL_SECONDS_MAX
             && former.is_subset(&ids)
@@ -254,6 +258,16 @@ impl<'a> HeartbeatWriter<'a> {
         Ok(None)
     }
 
+    /// The writer of one name leaves the backups of a tenant that had it before, and so what tells their times.
+    async fn is_of_earlier_tenant(&self, path: &str) -> Result<bool, BackupError> {
+        let is_others = |heartbeat: &Heartbeat| {
+            let mut saved = heartbeat.keyspaces.values();
+            saved.any(|keyspace| !self.folders.contains(&keyspace.name))
+        };
+        let is_known = self.scope != ALL && !self.folders.is_empty();
+        Ok(is_known && find(self.storage, &[path], is_others).await?.is_some())
+    }
+
     /// Deletes the writer's heartbeats from before its oldest backup, unless it keeps everything.
     ///
     /// # Errors
@@ -262,7 +276,7 @@ impl<'a> HeartbeatWriter<'a> {
         if self.writer.retention.is_some() {
             let tag = tag(self.writer);
             for (time, path) in Series::list(self.storage, cluster, &self.scope).await?.paths {
-                if time < oldest && path.contains(&tag) {
+                if time < oldest && path.contains(&tag) && !self.is_of_earlier_tenant(&path).await? {
                     self.storage.remove(&path).await?;
                 }
             }

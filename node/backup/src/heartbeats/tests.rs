@@ -63,6 +63,19 @@ async fn a_writer_thins_and_expires_only_its_own_heartbeats() {
 }
 
 #[tokio::test]
+async fn the_writer_of_one_name_leaves_the_heartbeats_of_the_tenant_that_had_it_before() {
+    let (fulls, seconds) = (1, None);
+    let ((_directory, storage), writer) = (folder(), Writer::new(None, Some(Retention { fulls, seconds })));
+    for (id, folder, now) in [(2, "blue", 10), (4, "blue@a-4", 20), (4, "blue@a-4", 30)] {
+        let mut run = HeartbeatWriter::new(&storage, &writer, Some(folder));
+        run.write("a", saved(id, folder, 1, now), now, None).await.unwrap();
+        run.expire("a", now).await.unwrap();
+    }
+    let series = Series::list(&storage, "a", "blue").await.unwrap();
+    assert_eq!(Vec::from_iter(series.paths.iter().map(|(time, _)| *time)), [10, 30]);
+}
+
+#[tokio::test]
 async fn a_move_within_a_fleet_is_no_conflict() {
     let ((_directory, storage), writer) = (folder(), Writer::new(None, None));
     // Cluster a has saved blue until 110. Cluster b does from 120 on.
