@@ -66,7 +66,8 @@ async fn a_writer_thins_and_expires_only_its_own_heartbeats() {
 async fn the_writer_of_one_name_leaves_the_heartbeats_of_the_tenant_that_had_it_before() {
     let (fulls, seconds) = (1, None);
     let ((_directory, storage), writer) = (folder(), Writer::new(None, Some(Retention { fulls, seconds })));
-    for (id, folder, now) in [(2, "blue", 10), (4, "blue@a-4", 20), (4, "blue@a-4", 30)] {
+    let next = "blue@00000000000000a0-4";
+    for (id, folder, now) in [(2, "blue", 10), (4, next, 20), (4, next, 30)] {
         let mut run = HeartbeatWriter::new(&storage, &writer, Some(folder));
         run.write("a", saved(id, folder, 1, now), now, None).await.unwrap();
         run.expire("a", now).await.unwrap();
