@@ -566,6 +566,26 @@ async fn the_freeze_of_a_closure_lasts_for_as_long_as_it_is_repeated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_fenced_tenant_whose_agent_is_gone_closes_and_takes_no_write() {
+    let (nodes, blue) = start(1, layout(1)).await;
+    eventually("it serves", || write(&blue)).await;
+    let fence = json!({"keyspaceId": 2, "generation": 1, "step": "fence"});
+    call(&nodes, "POST keyspaces/blue/closure", fence, 200).await;
+    tokio::time::sleep(std::time::Duration::from_secs(
+        althing_admin::staging::FREEZE_SECONDS_MAX,
+    ))
+    .await;
+    eventually("it is closed unsaved", || async {
+        let listed = nodes[0].admin().tenants().await.unwrap();
+        let closure = listed.named("blue").unwrap().closure.expect("it has thawed");
+        closure.unsaved_until.ok_or_else(|| format!("{closure:?}"))
+    })
+    .await;
+    keys(&blue).await.unwrap_err();
+    write(&blue).await.unwrap_err();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_standby_that_replaces_keys_which_were_closed_unsaved_leaves_them_as_a_deleted_tenant() {
     let (mut nodes, blue) = start(1, layout(2)).await;
     eventually("it serves", || write(&blue)).await;

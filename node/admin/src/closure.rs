@@ -1,7 +1,8 @@
 //! A tenant whose home passes to another site is closed at this one. It keeps its keys, name and settings, and refuses clients as a
 //! keyspace that waits for its load.
 //!
-//! 1. [`ClosureStep::Freeze`] stops its writes, for [`FREEZE_SECONDS_MAX`](crate::staging::FREEZE_SECONDS_MAX) at most.
+//! 1. [`ClosureStep::Freeze`] stops its writes, and expires unless it is repeated within
+//!    [`FREEZE_SECONDS_MAX`](crate::staging::FREEZE_SECONDS_MAX).
 //! 2. The caller saves its last changes.
 //! 3. [`ClosureStep::Close`] ends its service. Nothing opens it but [`ClosureStep::Reopen`] or a load.
 //! 4. [`ClosureStep::Discard`] drops its keys once the next home has saved its own.
@@ -33,6 +34,8 @@ pub struct ClosureRequest {
 pub enum ClosureStep {
     /// Stops all changes of keys, leases and users.
     Freeze,
+    /// A freeze of a tenant that has another home already. Where a freeze thaws, this one ends as [`Self::Force`] does.
+    Fence,
     /// Closes it, unless that freeze has ended. A write that is not saved thaws it.
     Close {
         /// Of the freeze.

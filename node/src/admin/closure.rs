@@ -44,8 +44,9 @@ impl ClosingKeyspace<'_> {
         let stalled = |error: KeyspaceError| unsealed(self.name, &error);
         let frozen = |updated: &UpdatedMap| updated.tenants().closure(id).filter(|one| one.closed_at.is_none());
         match step {
-            ClosureStep::Freeze => {
-                let updated = self.update(|map| map.begin_closure(id, generation)).await?;
+            ClosureStep::Freeze | ClosureStep::Fence => {
+                let is_fenced = step == ClosureStep::Fence;
+                let updated = self.update(|map| map.begin_closure(id, generation, is_fenced)).await?;
                 if let Some(closure) = frozen(&updated) {
                     self.context.renewals.renew(id, self.context.clock.now());
                     let (routes, seal) = (self.routes().await?, closure.operation | FREEZE_BIT);
@@ -63,7 +64,9 @@ impl ClosingKeyspace<'_> {
                 }
                 let routes = self.routes().await?;
                 if router.close_frozen(&routes, operation).await.map_err(stalled)? > Revision(saved_revision) {
-                    return self.update(|map| Ok(map.thaw_closure(id, operation))).await;
+                    return self
+                        .update(|map| map.abandon_closure(id, operation, wall_seconds()))
+                        .await;
                 }
                 self.update(|map| map.end_closure(id, operation, saved_revision, wall_seconds()))
                     .await

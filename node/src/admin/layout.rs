@@ -300,7 +300,8 @@ pub(super) async fn put_keyspace(
         if let Some((_, present)) = state.keyspace(&name) {
             wanted.reads = wanted.reads.or_else(|| present.reads.clone());
         }
-        if awaits_home && !wanted.loading {
+        // No location records a temporary one.
+        if awaits_home && !wanted.loading && !query.temporary {
             return map.put_awaiting_home(&name, &wanted);
         }
         map.put_keyspace(&name, &wanted, query.temporary, query.uid.as_deref())

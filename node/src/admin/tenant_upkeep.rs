@@ -164,8 +164,16 @@ async fn expire_loads(context: &Context) {
         let closures = Vec::from_iter(frozen.filter_map(|(id, _)| Some((*id, map.closure(*id)?))));
         for (id, closure) in closures.into_iter().filter(|(_, closure)| closure.closed_at.is_none()) {
             let is_over = context.renewals.silence(id, now).as_secs() >= FREEZE_SECONDS_MAX;
-            if is_over && update(context, &|map| map.thaw_closure(id, closure.operation)).await {
-                tracing::warn!(keyspace = id.0, "the freeze of a promotion has expired");
+            let abandon = |map: TenantMap<'_>| {
+                map.abandon_closure(id, closure.operation, wall_seconds())
+                    .unwrap_or_default()
+            };
+            if is_over && update(context, &abandon).await {
+                tracing::warn!(
+                    keyspace = id.0,
+                    closed = closure.is_fenced,
+                    "the freeze of a promotion has expired"
+                );
             }
         }
         for (id, load) in Vec::from_iter(map.loads()) {

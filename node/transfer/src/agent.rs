@@ -140,7 +140,8 @@ impl Agent<'_> {
         loop {
             tokio::time::sleep(self.request.round / 5).await;
             let is_new = |tenant: &TenantInfo| tenant.awaits_home && tenant.keyspace_id > self.last_keyspace_id.get();
-            if self.tenants().await.is_some_and(|list| list.tenants.iter().any(is_new)) {
+            let creates_names = self.state.lock().report.creates_names;
+            if creates_names && self.tenants().await.is_some_and(|list| list.tenants.iter().any(is_new)) {
                 return;
             }
         }

@@ -175,10 +175,10 @@ impl Agent<'_> {
         };
         if is_forced {
             let round = self.request.round;
-            // Its new home would lack each further write, and a freeze expires unless it is repeated.
-            let keep_frozen = async {
+            // Its new home would lack each further write. Unless the fence is repeated, it closes unsaved.
+            let keep_fenced = async {
                 loop {
-                    drop(self.closure(assignment, generation, ClosureStep::Freeze).await);
+                    drop(self.closure(assignment, generation, ClosureStep::Fence).await);
                     sleep(round).await;
                 }
             };
@@ -190,7 +190,7 @@ impl Agent<'_> {
             };
             let saved = tokio::select! {
                 saved = unless_stalled(insist, &self.handed_over_at, FORCED_SAVE_TIMEOUT) => saved,
-                never = keep_frozen => never,
+                never = keep_fenced => never,
             };
             if saved.is_none() {
                 warn!("{} has another home, and its last changes are not saved", tenant.name);

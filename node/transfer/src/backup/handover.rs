@@ -21,7 +21,7 @@ use crate::location::BackupLocation;
 /// The writer of a tenant that has no backup yet. It deletes nothing.
 const WRITER: &str = "promotion";
 
-/// After a failure the tenant serves on, at the latest when its freeze has expired. One that `is_forced` away stays frozen.
+/// After a failure the tenant serves on, at the latest when its freeze has expired. One that `is_forced` away takes no write again.
 pub(crate) async fn save_and_close(
     (location, storage): (&BackupLocation, &Storage),
     endpoints: &Endpoints,
@@ -66,7 +66,14 @@ pub(crate) async fn save_and_close(
     };
     let frozen = Cell::new(None);
     let freeze = async {
-        frozen.set(take(ClosureStep::Freeze).await?);
+        frozen.set(
+            take(if is_forced {
+                ClosureStep::Fence
+            } else {
+                ClosureStep::Freeze
+            })
+            .await?,
+        );
         Ok::<_, BackupError>(())
     };
     let saved = async {

@@ -24,6 +24,9 @@ pub struct ClosureRecord {
     pub closed_at: Option<u64>,
     /// Its last revision, if that is saved.
     pub saved_revision: Option<i64>,
+    /// Whether it is frozen for a home that may serve already, and so must never thaw.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_fenced: bool,
 }
 
 impl ClosureRecord {
@@ -91,25 +94,37 @@ impl TenantMap<'_> {
         Ok(())
     }
 
-    /// Records that a keyspace is to refuse all changes.
+    /// Records that a keyspace is to refuse all changes. A fence takes over the freeze of an earlier generation.
     ///
     /// # Errors
     /// If it does not serve, or something else is being done to it.
-    pub fn begin_closure(self, id: KeyspaceId, generation: u64) -> Result<TenantChange, TenantError> {
-        let record = &self.state.keyspaces[&id];
-        if self.closure(id).is_some_and(|closure| closure.generation == generation) {
-            return Ok(TenantChange::default());
+    pub fn begin_closure(self, id: KeyspaceId, generation: u64, is_fenced: bool) -> Result<TenantChange, TenantError> {
+        let (record, mut change) = (&self.state.keyspaces[&id], TenantChange::default());
+        if let Some(present) = self.closure(id) {
+            if present.generation == generation {
+                return Ok(change);
+            }
+            if is_fenced && present.closed_at.is_none() && present.generation < generation {
+                let fenced = ClosureRecord {
+                    generation,
+                    is_fenced,
+                    ..present
+                };
+                self.put_closure(id, Some(fenced), &mut change);
+                return Ok(change);
+            }
         }
         if record.frozen.is_some() || self.load_into(&record.name).is_some() {
             let why = format!("keyspace {:?} is frozen, or being rolled back", record.name);
             return Err(TenantError::NotNow(why));
         }
-        let mut change = TenantChange::from(self.state.freeze_keyspace(&record.name)?);
+        change = self.state.freeze_keyspace(&record.name)?.into();
         let closure = ClosureRecord {
             generation,
             operation: change.keyspace(self.state, id).frozen.unwrap_or_default() & !FREEZE_BIT,
             closed_at: None,
             saved_revision: None,
+            is_fenced,
         };
         self.put_closure(id, Some(closure), &mut change);
         Ok(change)
@@ -125,15 +140,26 @@ impl TenantMap<'_> {
         change
     }
 
-    /// Ends the freeze of this operation, and so excludes its end as a closure.
-    #[must_use]
-    pub fn thaw_closure(self, id: KeyspaceId, operation: u64) -> TenantChange {
+    /// Ends the freeze of this operation unsaved: the keyspace thaws, or closes if it is fenced.
+    ///
+    /// # Errors
+    /// As [`Self::end_closure`].
+    pub fn abandon_closure(
+        self,
+        id: KeyspaceId,
+        operation: u64,
+        wall_seconds: u64,
+    ) -> Result<TenantChange, TenantError> {
         let mut change = TenantChange::default();
-        if self.frozen_closure(id, operation).is_some() {
-            change.keyspace(self.state, id).frozen = None;
-            self.put_closure(id, None, &mut change);
+        match self.frozen_closure(id, operation) {
+            Some(frozen) if frozen.is_fenced => return self.force_closure(id, frozen.generation, wall_seconds),
+            Some(_) => {
+                change.keyspace(self.state, id).frozen = None;
+                self.put_closure(id, None, &mut change);
+            }
+            None => {}
         }
-        change
+        Ok(change)
     }
 
     fn keep_closed(
@@ -167,6 +193,7 @@ impl TenantMap<'_> {
         let closed = ClosureRecord {
             closed_at: Some(wall_seconds),
             saved_revision: Some(saved_revision),
+            is_fenced: false,
             ..frozen
         };
         self.keep_closed(id, closed, TenantChange::default())
@@ -192,6 +219,7 @@ impl TenantMap<'_> {
             operation: seal & !FREEZE_BIT,
             closed_at: Some(wall_seconds),
             saved_revision: None,
+            is_fenced: false,
         };
         self.keep_closed(id, closed, change)
     }

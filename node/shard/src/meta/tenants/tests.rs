@@ -766,16 +766,32 @@ fn a_new_keyspace_that_awaits_its_home_opens_empty_unless_a_load_is_meant_for_it
 fn frozen_for_closure() -> (Meta, u64) {
     let mut meta = Meta::new();
     meta.run(|map| Ok(map.raise_level()));
-    meta.run(|map| map.begin_closure(BLUE, 4));
+    meta.run(|map| map.begin_closure(BLUE, 4, false));
     let operation = meta.map().closure(BLUE).unwrap().operation;
     (meta, operation)
+}
+
+#[test]
+fn a_fence_takes_over_an_earlier_freeze_and_ends_closed_when_it_is_abandoned() {
+    let (mut meta, operation) = frozen_for_closure();
+    assert!(meta.map().begin_closure(BLUE, 3, true).is_err());
+    meta.run(|map| map.begin_closure(BLUE, 5, true));
+    assert!(meta.map().begin_closure(BLUE, 4, false).is_err());
+    assert_eq!(
+        serde_json::to_string(&meta.map().tenant(BLUE).closure).unwrap(),
+        format!(r#"{{"generation":5,"operation":{operation},"closedAt":null,"savedRevision":null,"isFenced":true}}"#)
+    );
+    meta.run(|map| map.abandon_closure(BLUE, operation, 100));
+    let closure = meta.map().closure(BLUE).unwrap();
+    assert!(meta.0.keyspaces[&BLUE].loading && closure.unsaved_until().is_some());
+    assert_eq!(closure.generation, 5);
 }
 
 #[test]
 fn a_closure_ends_only_within_its_freeze_and_yields_only_to_its_generation() {
     let (mut late, operation) = frozen_for_closure();
     late.run(|map| Ok(map.seal_closure(BLUE, operation)));
-    late.run(|map| Ok(map.thaw_closure(BLUE, operation)));
+    late.run(|map| map.abandon_closure(BLUE, operation, 100));
     late.run(|map| map.end_closure(BLUE, operation, 9, 100));
     assert!(!late.0.keyspaces[&BLUE].loading && late.map().closure(BLUE).is_none());
 
@@ -784,7 +800,7 @@ fn a_closure_ends_only_within_its_freeze_and_yields_only_to_its_generation() {
     assert!(!meta.0.keyspaces[&BLUE].loading, "its shards still answer reads");
     meta.run(|map| Ok(map.seal_closure(BLUE, operation)));
     meta.run(|map| map.end_closure(BLUE, operation, 9, 100));
-    meta.run(|map| Ok(map.thaw_closure(BLUE, operation)));
+    meta.run(|map| map.abandon_closure(BLUE, operation, 100));
     meta.run(|map| map.reopen(BLUE, 3));
     meta.run(|map| map.discard_closed(BLUE, 3));
     assert_eq!(
