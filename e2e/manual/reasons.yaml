@@ -152,7 +152,7 @@ sections:
       ApplyServiceAccount ApplyConfigMap ApplyPeerService ApplyClientService ApplyDisruptionBudget ApplyNetworkPolicy ApplyBackupSchedule TakeName: Write the cluster's other objects.
       CreateAuthority PrepareAuthority TrustAuthority SwitchAuthority ForgetAuthority: Create or rotate the CA.
       SignCertificates SignForKeyspace RecordTrustRoot RestoreSecret: Write certificates.
-      ReadLayouts PutKeyspace CloseKeyspace DropKeyspace: Manage keyspaces.
+      ReadLayouts PutKeyspace OpenKeyspace CloseKeyspace DropKeyspace: Manage keyspaces.
       UndeleteTenant: A deleted tenant is brought back.
       DeleteKeyspaceSecret DeleteKeyspaceService RedirectKeyspaceService: The Secret or Service of a tenant without a layout is deleted, or that Service follows its members.
       StartJob StopJob: Manage the Job of a backup or restore.

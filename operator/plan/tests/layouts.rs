@@ -923,3 +923,55 @@ fn only_a_new_claim_frees_the_name_of_a_tenant_that_has_moved_away_and_is_purged
         );
     }
 }
+
+#[test]
+fn a_tenant_that_awaits_its_home_is_opened_once_its_cluster_has_no_location() {
+    use althing_admin::homes::NameStanding;
+    use althing_admin::tenants::{TenantInfo, TenantPhase};
+    use althing_plan::backup::homes::{NameReport, NameVerdict};
+    use althing_plan::layout::decide;
+    use althing_plan::layout::loads::PendingLoads;
+
+    let cluster = json!({"metadata": {"name": "orders"}, "spec": {"version": "0.2.0", "storage": {"size": "1Gi"}}});
+    let cluster = serde_json::from_value(cluster).unwrap();
+    let raw = json!({
+        "metadata": {"name": "audit", "namespace": "shop"}, "spec": {"clusterRef": {"name": "orders"}, "keyspace": "audit"},
+    });
+    let raw: ShardLayout = serde_json::from_value(raw).unwrap();
+    let closed = KeyspaceStatus {
+        loading: true,
+        ..keyspace(1, vec![shard(2, "", "")])
+    };
+    let keyspace_id = closed.id;
+    let mut observed = seen(vec![closed], vec![]);
+    for (awaits_home, has_location, awaits_order, opens) in [
+        (true, false, false, true),
+        (true, true, false, false),
+        (true, false, true, false),
+        (false, false, false, false),
+    ] {
+        observed.tenant.named = Some(TenantInfo {
+            name: "audit".to_owned(),
+            keyspace_id,
+            phase: TenantPhase::Loading,
+            awaits_home,
+            ..TenantInfo::default()
+        });
+        let report = NameReport {
+            standing: NameStanding::Free,
+            standby: None,
+        };
+        let loads = PendingLoads {
+            verdict: has_location.then(|| NameVerdict::new(&cluster, "audit", report, &raw.metadata)),
+            awaits_order,
+            ..PendingLoads::default()
+        };
+        let desired = ValidatedLayout::try_from(&raw).unwrap();
+        let plan = decide(&raw, &desired, &observed, &loads, Timestamp::now()).plan;
+        let is_opened = plan
+            .steps
+            .iter()
+            .any(|(step, _)| *step == LayoutStep::Open(keyspace_id));
+        assert_eq!(is_opened, opens, "{plan:?}");
+    }
+}

@@ -80,6 +80,13 @@ pub(super) async fn run(
                     return Ok(Some(refused));
                 }
             }
+            LayoutStep::Open(keyspace_id) => {
+                let leader = world.admin.at(world.leader()?);
+                let answer = leader.open_keyspace(&layout.keyspace, *keyspace_id).await;
+                if let Some(refused) = answered(layout, answer)? {
+                    return Ok(Some(refused));
+                }
+            }
             LayoutStep::Drop => {
                 let answer = world.admin.at(world.leader()?).drop_keyspace(&layout.keyspace).await;
                 if let Some(refused) = answered(layout, answer)? {
@@ -101,7 +108,7 @@ pub(super) async fn run(
 
 pub(super) fn changes_map(step: &LayoutStep) -> bool {
     match step {
-        LayoutStep::Put(_) | LayoutStep::Drop => true,
+        LayoutStep::Put(_) | LayoutStep::Drop | LayoutStep::Open(_) => true,
         LayoutStep::AddFinalizer | LayoutStep::RemoveFinalizer => false,
     }
 }

@@ -1,6 +1,7 @@
 //! Calls about keyspaces and their tenants.
 
 use super::{AdminClient, AdminError, NOTHING};
+use crate::closure::{CLOSURE_PATH, ClosureRequest, ClosureStep};
 use crate::host_names::{self, HostNames};
 use crate::migration::{self, DepartureAction, MigrationState, SwitchRequest};
 use crate::retention::{RevisionAnswer, RevisionQuery};
@@ -50,6 +51,18 @@ impl AdminClient {
     /// At the leader: drops a keyspace with its data.
     pub async fn drop_keyspace(&self, name: &str) -> Result<(), AdminError> {
         self.change::<IgnoredAny>(Method::DELETE, &paths::KEYSPACE.replace("{name}", name), NOTHING)
+            .await
+            .map(drop)
+    }
+
+    /// At the leader: takes [`ClosureStep::Open`].
+    pub async fn open_keyspace(&self, name: &str, keyspace_id: u32) -> Result<(), AdminError> {
+        let request = ClosureRequest {
+            keyspace_id,
+            generation: 0,
+            step: ClosureStep::Open,
+        };
+        self.change::<IgnoredAny>(Method::POST, &CLOSURE_PATH.replace("{name}", name), Some(&request))
             .await
             .map(drop)
     }

@@ -275,8 +275,8 @@ impl Round<'_> {
 
     async fn step(&self, name: &str, layout: &ValidatedLayout, step: &LayoutStep) -> Result<(), Obstacle> {
         let ask = match step {
-            // No finalizer is needed: only the supervisor deletes layouts here.
-            LayoutStep::AddFinalizer => return Ok(()),
+            // Only the supervisor deletes layouts here, and no tenant awaits a location.
+            LayoutStep::AddFinalizer | LayoutStep::Open(_) => return Ok(()),
             LayoutStep::RemoveFinalizer => {
                 let forgotten = self.shared.hub.forget_layout(self.key, name);
                 return forgotten.map_err(|error| failed(error.to_string()));

@@ -99,8 +99,13 @@ pub(super) fn await_keys(
             return None;
         }
     }
-    if source.is_none() && observed.tenant.named.as_ref().is_some_and(|named| named.awaits_home) {
-        plan.obstacle = Some(unrecorded(&layout.spec.keyspace));
+    if let Some(named) = (observed.tenant.named.as_ref()).filter(|named| named.awaits_home && source.is_none()) {
+        if loads.verdict.is_some() {
+            plan.obstacle = Some(unrecorded(&layout.spec.keyspace));
+        } else if !is_ordered {
+            let why = "its cluster has no location any more that could record its name".to_owned();
+            plan.steps.push((LayoutStep::Open(named.keyspace_id), why));
+        }
     }
     let (source, is_inherited) = (present.and(source)?.clone(), layout.spec.restore_from.is_none());
     plan.obstacle = Some(Obstacle {

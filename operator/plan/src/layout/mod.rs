@@ -95,6 +95,8 @@ pub enum LayoutStep {
     Put(Box<KeyspaceRequest>),
     /// Ask the meta group's leader to delete the keyspace.
     Drop,
+    /// Ask the meta group's leader to open the new keyspace with this id, which has no location to wait for any more.
+    Open(u32),
 }
 
 impl LayoutStep {
@@ -106,6 +108,7 @@ impl LayoutStep {
             Self::RemoveFinalizer => "RemoveFinalizer",
             Self::Put(_) => "PutKeyspace",
             Self::Drop => "DropKeyspace",
+            Self::Open(_) => "OpenKeyspace",
         }
     }
 
@@ -123,6 +126,7 @@ impl LayoutStep {
             Self::Put(_) if exists => format!("change keyspace {name}"),
             Self::Put(_) => format!("create keyspace {name}"),
             Self::Drop => format!("delete keyspace {name}"),
+            Self::Open(_) => format!("open keyspace {name}"),
         }
     }
 }
