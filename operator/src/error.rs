@@ -68,7 +68,7 @@ fn way_out(object: &str) -> &'static str {
     } else if (object.starts_with("Secret") || object.starts_with("Service "))
         && object.ends_with(&names::keyspace_secret(""))
     {
-        "remove it, or declare the ShardLayout under another name"
+        "remove it, or declare the ShardLayout under another name. That of a deleted tenant goes with its purge"
     } else {
         "remove it, or declare the cluster under another name"
     }
@@ -266,7 +266,7 @@ mod tests {
             taken.to_string()
         };
         assert!(told("Secret orders-client").ends_with("declare the cluster under another name"));
-        assert!(told("Secret blue-keyspace").ends_with("declare the ShardLayout under another name"));
+        assert!(told("Secret blue-keyspace").contains("declare the ShardLayout under another name"));
     }
 
     #[test]

@@ -183,8 +183,7 @@ impl Writer {
 
     /// Whether this one goes on with another cluster's writer, and keeps at least as much. The clusters that share a location have one
     /// writer in this sense; any other has to have the same name.
-    #[must_use]
-    pub fn succeeds(&self, earlier: &Self) -> bool {
+    pub(crate) fn succeeds(&self, earlier: &Self) -> bool {
         let is_locations = |writer: &Self| writer.name.starts_with(LOCATION_WRITER_PREFIX);
         let keeps_enough = self.retention.zip(earlier.retention).is_some_and(|(own, other)| {
             own.seconds.is_some() && own.seconds >= other.seconds && own.fulls >= other.fulls

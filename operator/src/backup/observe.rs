@@ -473,7 +473,8 @@ fn podless(job: &Job, now: Duration) -> Option<String> {
     }
     is_older(job.meta(), PODLESS_MAX, now).then(|| {
         format!(
-            "Job {name} gets no pod: `kubectl describe job {name}` says what refuses it, such as a quota or a policy"
+            "Job {name} has no pod. Kubernetes replaces a lost one after a pause; otherwise `kubectl describe job {name}` says \
+             what refuses it, such as a quota or a policy"
         )
     })
 }

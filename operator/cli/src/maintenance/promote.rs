@@ -46,8 +46,8 @@ fn location(cluster: &RaftCluster) -> Result<LocationStatus, String> {
         .unwrap_or_default())
 }
 
-/// The order for all tenants, and a line about each cluster that it takes them from. Pure.
-fn order(cluster: &RaftCluster, named: &[String]) -> Result<(Promotion, Vec<String>), String> {
+/// The order for all tenants, and the clusters that it takes them from. Pure.
+fn order(cluster: &RaftCluster, named: &[String]) -> Result<(Promotion, Vec<OtherHomeStatus>), String> {
     let (name, status, location) = (
         cluster.name_any(),
         cluster.status.clone().unwrap_or_default(),
@@ -78,7 +78,7 @@ fn order(cluster: &RaftCluster, named: &[String]) -> Result<(Promotion, Vec<Stri
             to,
             ..Promotion::default()
         },
-        homes.iter().map(describe).collect(),
+        homes,
     ))
 }
 
@@ -137,15 +137,14 @@ async fn new_order(args: &Promote, cluster: &RaftCluster, kubernetes: &Kubernete
     let (all, homes) = order(cluster, &args.from).map_err(Error::Maintenance)?;
     let layouts = kubernetes.api::<ShardLayout>().list(&ListParams::default()).await;
     let layouts = layouts.map_err(|error| kubernetes.failed("cannot list the layouts", error))?;
-    let others = location(cluster).map_err(Error::Maintenance)?.other_homes;
-    let sources = others.iter().filter(|home| all.from.contains(&home.cluster_id));
     // Each has a `default`.
-    let tenants = sources
+    let tenants = homes
+        .iter()
         .map(|home| usize::try_from(home.keyspaces - 1).unwrap_or(0))
         .sum();
     print_lines(
         &[
-            homes,
+            homes.iter().map(describe).collect(),
             standbys(&layouts.items, &args.keyspace, tenants).map_err(Error::Maintenance)?,
         ]
         .concat(),
@@ -333,12 +332,15 @@ mod tests {
     fn all_other_homes_are_replaced_unless_one_may_be_a_rehearsal() {
         let home = |id: &str, name: Option<&str>| json!({"clusterId": id, "name": name, "keyspaces": 3});
         let fleet = cluster(&json!({"otherHomes": [home("a", Some("cp")), home("b", Some("next"))]}));
-        let (promotion, lines) = order(&fleet, &[]).unwrap();
+        let (promotion, homes) = order(&fleet, &[]).unwrap();
         assert_eq!(
             json!(promotion),
             json!({"from": ["a", "b"], "to": "new", "force": false})
         );
-        assert_eq!(lines[1], "cluster b (next): 3 keyspaces, as its last backup has them");
+        assert_eq!(
+            describe(&homes[1]),
+            "cluster b (next): 3 keyspaces, as its last backup has them"
+        );
         let histories = cluster(&json!({"otherHomes": [home("a", None), home("b", None)]}));
         assert_eq!(order(&histories, &["b".to_owned()]).unwrap().0.from, ["b"]);
         for (cluster, named, says) in [

@@ -240,7 +240,7 @@ fn standby_obstacle(cluster: &RaftCluster, keyspace: &str, home: &str, standby: 
         }
         (None, true, None) => "its standby here is being loaded for a planned promotion".to_owned(),
         (None, false, Some(_)) => format!("its standby here serves after {promote}, or --force"),
-        (None, false, None) => format!("its standby here is being loaded, and serves after {promote}, or --force"),
+        (None, false, None) => format!("its standby here is not loaded yet, and serves after {promote}, or --force"),
     };
     let location = cluster.status.iter().flat_map(|status| &status.location);
     let mut others = location.flat_map(|location| &location.other_homes);
