@@ -1,9 +1,10 @@
 //! The end of a departed tenant's backups. A tenant has departed when an index records its purge, or its move to a cluster that saves it
-//! here too. One that is merely silent keeps them.
+//! here too; or when the table of homes records its next home. One that is merely silent keeps them.
 
 use crate::BackupError;
 use crate::catalog::{UNMARKED_SECONDS, made, superseded, writers};
 use crate::cluster_index::ClusterIndex;
+use crate::homes::HomeRecords;
 use crate::manifest::{Manifest, Writer};
 use crate::owners::{Folder, Owner};
 use crate::storage::Storage;
@@ -102,7 +103,8 @@ pub async fn sweep(
             let listed = storage.list_readable(folder.name()).await?.0.manifests;
             let (own, others): (Vec<_>, Vec<_>) = listed.into_iter().partition(|one| one.cluster == list.cluster);
             if folder.home(uid) == Some(&list.cluster) {
-                delete_all(storage, superseded(&others, writer, uid, tenant.time)).await?;
+                let replaced = superseded(&others, writer, uid, tenant.time);
+                delete_inherited(storage, &list.cluster, (&tenant.name, uid), replaced).await?;
             }
             let (expired, left): (Vec<_>, Vec<_>) = own.into_iter().partition(has_expired);
             delete_all(storage, expired).await.map(|()| left.len())
@@ -119,6 +121,24 @@ pub async fn sweep(
         departed.moved.remove(uid);
     }
     Ok(departed)
+}
+
+/// Deletes those of a tenant's `replaced` backups whose clusters it has left for `cluster`, and returns their folders. Without that
+/// record, either cluster may have a copy, and the other the tenant that serves.
+pub(crate) async fn delete_inherited(
+    storage: &Storage,
+    cluster: &str,
+    (keyspace, uid): (&str, &str),
+    mut replaced: Vec<Manifest>,
+) -> Result<Vec<String>, BackupError> {
+    if replaced.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut records = HomeRecords::new(storage);
+    let (home, left) = records.read().await?.succession(keyspace, uid).unwrap_or_default();
+    replaced.retain(|backup| home == cluster && left.contains(backup.cluster.as_str()));
+    let folders = replaced.iter().map(Manifest::folder).collect();
+    delete_all(storage, replaced).await.map(|()| folders)
 }
 
 /// Full backups go last: they say whose folder it is, so a later call finds what an interruption has left.

@@ -5,6 +5,7 @@
 
 use crate::catalog::date;
 use crate::cluster_index::ClusterIndex;
+use crate::homes::HomeRecords;
 use crate::manifest::Manifest;
 use crate::owners::{Folder, Owner};
 use crate::storage::Storage;
@@ -215,6 +216,24 @@ impl ClusterHistory {
         for name in &self.departed {
             if matches!(self.folder(storage, name).await, Err(BackupError::NoBackup { .. })) {
                 self.index.keyspaces.remove(name);
+            }
+        }
+        self.leave_out_inherited(storage).await
+    }
+
+    /// A cluster that is gone has recorded no departure, and its tenants' next homes end their backups.
+    async fn leave_out_inherited(&mut self, storage: &Storage) -> Result<(), BackupError> {
+        let (mut records, cluster) = (HomeRecords::new(storage), self.index.cluster().to_owned());
+        // A restore does not depend on that table.
+        let Ok(table) = records.read().await else { return Ok(()) };
+        let has_left = |name: &&String| {
+            let succession = self.index.uid(name).and_then(|uid| table.succession(name, &uid));
+            succession.is_some_and(|(_, left)| left.contains(cluster.as_str()))
+        };
+        for name in Vec::from_iter(self.index.keyspaces.keys().filter(has_left).cloned()) {
+            if (self.folder(storage, &name).await).is_ok_and(|folder| !folder.clusters().contains(&cluster)) {
+                self.index.keyspaces.remove(&name);
+                self.departed.insert(name);
             }
         }
         Ok(())

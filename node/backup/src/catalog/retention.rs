@@ -57,7 +57,7 @@ pub(crate) fn expired_for<'a>(backups: &'a [Manifest], writer: &Writer, now: u64
     gone
 }
 
-/// What a writer that keeps no time before `since` may delete among the backups by other clusters: those of this tenant by the writers
+/// What a writer that keeps no time before `since` has replaced among the backups by other clusters: those of this tenant by the writers
 /// that it [succeeds](Writer::succeeds), unless their cluster has saved it later.
 pub(crate) fn superseded(others: &[Manifest], writer: &Writer, uid: &str, since: u64) -> Vec<Manifest> {
     let later = others.iter().filter(|backup| made(backup) > since);

@@ -295,6 +295,13 @@ impl HomeTable {
         self.home(own, DEFAULT_KEYSPACE).is_some()
     }
 
+    /// A tenant's home, and the clusters that it has left by a recorded move or promotion.
+    pub(crate) fn succession(&self, keyspace: &str, uid: &str) -> Option<(&str, BTreeSet<&str>)> {
+        let home = self.tenants.get(keyspace).filter(|home| home.uid() == uid)?;
+        let holders = home.holders.iter().map(|holder| holder.cluster.as_str());
+        Some((home.cluster(), holders.filter(|id| *id != home.cluster()).collect()))
+    }
+
     /// Whether a promotion has taken a keyspace from a cluster, so that what it saves of that counts no more.
     #[must_use]
     pub fn has_lost(&self, cluster: &str, keyspace: &str) -> bool {

@@ -17,6 +17,7 @@ use self::segment::{End, Segment};
 use self::succession::{check_order, check_successor, is_saved_last};
 use super::{Leases, Progress, Report};
 use crate::catalog::{self, RestorePlan, made};
+use crate::departed::delete_inherited;
 use crate::format::{Key, Seal, decode_users, encode_object, encode_users};
 use crate::manifest::{Content, Encryption, Format, MANIFEST, Manifest, Mark, Origin, Tenant, Writer};
 use crate::source::{ChangeStream, Head};
@@ -275,7 +276,7 @@ impl Backups<'_> {
     }
 
     /// Deletes what the writer does not keep any more, and merges small segments of what is kept. Returns the folders that are not kept.
-    /// Backups of other writers stay, but for those that are [superseded](catalog::superseded).
+    /// Backups of other writers stay, but for those of the tenant's earlier homes that are [superseded](catalog::superseded).
     ///
     /// # Errors
     /// If the storage refuses.
@@ -295,7 +296,7 @@ impl Backups<'_> {
         expired.retain(|backup| {
             backup.is_full() || !unjudged.iter().any(|range| range.contains(&backup.content.through().0))
         });
-        let folders: Vec<String> = expired.into_iter().map(Manifest::folder).collect();
+        let mut folders: Vec<String> = expired.into_iter().map(Manifest::folder).collect();
         for folder in &folders {
             self.storage.delete(folder).await?;
         }
@@ -304,9 +305,9 @@ impl Backups<'_> {
         manifests.retain(|manifest| self.writer.has_written(manifest) && !gone.contains(&manifest.folder()));
         // Segments that stay as they are can be restored too.
         drop(self.merge(&manifests).await);
-        if let Some((tenant, since)) = self.tenant.zip(since) {
-            let superseded = catalog::superseded(&stored.others, self.writer, &tenant.uid, since);
-            crate::departed::delete_all(self.storage, superseded).await?;
+        if let (Some(tenant), Some(since), Some(own)) = (self.tenant, since, manifests.first()) {
+            let replaced = catalog::superseded(&stored.others, self.writer, &tenant.uid, since);
+            folders.extend(delete_inherited(self.storage, &own.cluster, (&tenant.name, &tenant.uid), replaced).await?);
         }
         Ok(folders)
     }

@@ -107,20 +107,8 @@ impl Promises {
 
     /// Those that hold now, and one time in each pause between two of them in which the tenant did not change.
     pub(crate) fn holding(&self, tenants: &[Tenant]) -> Vec<Promise> {
-        let horizon = |made: &Promise| {
-            // The same schedule at a tenant's next home ends its earlier backups too, once the days that it keeps have passed.
-            let keeps_days = made
-                .saver
-                .schedule
-                .writer()
-                .retention
-                .is_some_and(|kept| kept.seconds.is_some());
-            let is_inherited = keeps_days && self.arrivals.get(&made.tenant).is_some_and(|at| made.time <= *at);
-            let prunes = |saver: &Saver| *saver == made.saver || is_inherited && saver.schedule == made.saver.schedule;
-            let pruned = self.horizons.iter().filter(|(saver, _)| prunes(saver));
-            pruned.fold(self.expiry_horizon, |horizon, (_, pruned)| horizon.max(*pruned))
-        };
-        let holding = self.made.iter().filter(|made| made.time >= horizon(made));
+        let horizon = |saver| self.expiry_horizon.max(self.horizons.get(saver).copied().unwrap_or(0));
+        let holding = self.made.iter().filter(|made| made.time >= horizon(&made.saver));
         let mut holding = Vec::from_iter(holding.copied());
         let unchanged = holding.array_windows().filter_map(|[one, next]| {
             let is_same = (one.saver, one.tenant) == (next.saver, next.tenant) && one.time + 1 < next.time;

@@ -8,6 +8,7 @@ use althing_admin::migration::Departure;
 use althing_admin::tenants::{PurgedTenant, TenantList};
 
 const CLUSTER: &str = "0000000000000000";
+const NEXT: &str = "0000000000000001";
 const DAY: u64 = 86_400;
 const NAMES: [&str; 3] = ["default", "gone", "silent"];
 
@@ -132,9 +133,67 @@ async fn a_tenant_is_deleted_under_each_name_once_it_has_left_the_index_and_the_
     assert!(earlier.index.keyspaces.keys().eq(["default", "silent"]) && earlier.departed.contains("gone"));
 }
 
+/// Writes a table of homes in which tenant 2 has had these, the present one last.
+async fn record_homes(storage: &Storage, clusters: &[&str]) {
+    let holders = clusters
+        .iter()
+        .map(|id| serde_json::json!({"cluster": id, "uid": uid(2)}));
+    let home = serde_json::json!({"holders": Vec::from_iter(holders), "state": "serving"});
+    let tenants = serde_json::json!({"near": home, "orders": home});
+    let table = serde_json::json!({"format": 2, "writtenAt": 1, "clusters": {}, "tenants": tenants});
+    let path = format!("_homes/{:020}.json", 1);
+    storage.write(&path, table.to_string().into()).await.unwrap();
+}
+
+async fn save_at_next(storage: &Storage, keyspace: &str, id: u32, writer: &BackupWriter, day: u64) {
+    let etcd = Etcd::new(3);
+    etcd.change(|history| (history.cluster, history.jumped, history.keyspace_id) = (1, REVISION_JUMP, Some(id)));
+    let backups = Backups {
+        keyspace,
+        writer,
+        tenant: Some(&tenant_of(&if id == 1 { format!("{NEXT}-1") } else { uid(id) })),
+        now: &move || day * DAY,
+        ..backups(&etcd, storage)
+    };
+    let mut stored = backups.stored().await.unwrap();
+    backups.full(&mut stored).await.unwrap();
+    backups.expire(stored).await.unwrap();
+}
+
 #[tokio::test]
-async fn the_next_home_ends_the_backups_of_a_cluster_that_is_gone_but_none_of_another_schedule_or_a_longer_retention() {
-    for (is_purged, fulls, kept) in [(false, 1, 3), (true, 1, 3), (false, 4, 4)] {
+async fn the_history_of_a_cluster_that_is_gone_leaves_out_a_tenant_whose_next_home_has_ended_its_backups() {
+    let (storage, seconds) = (in_memory(""), Some(DAY));
+    let writer = BackupWriter::new(Some("daily".to_owned()), Some(Retention { fulls: 1, seconds }));
+    let mut keyspaces = BTreeMap::new();
+    for (name, id) in [("default", 1), ("near", 2)] {
+        save(&storage, name, id, &writer, DAY).await;
+        let (layout, since) = (Default::default(), DAY);
+        keyspaces.insert(name.to_owned(), IndexedKeyspace { id, layout, since });
+    }
+    let index = ClusterIndex::next(None, CLUSTER, keyspaces, |_| true);
+    index.write(&storage, DAY).await.unwrap();
+    record_homes(&storage, &[CLUSTER, NEXT]).await;
+    for (day, is_left_out) in [(2, false), (3, true)] {
+        save_at_next(&storage, "near", 2, &writer, day).await;
+        let history = ClusterHistory::find(&storage, Some(CLUSTER), None, DAY).await;
+        let history = history.unwrap().unwrap();
+        assert_eq!(history.index.keyspaces.contains_key("near"), !is_left_out, "{day}");
+        assert_eq!(history.departed.contains("near"), is_left_out, "{day}");
+    }
+}
+
+#[tokio::test]
+async fn only_the_recorded_next_home_ends_a_clusters_backups_and_none_of_another_schedule_or_a_longer_retention() {
+    let (passed, copied) = (&[CLUSTER, NEXT][..], &[CLUSTER][..]);
+    for (homes, is_purged, fulls, kept) in [
+        (passed, false, 1, 3),
+        (passed, true, 1, 3),
+        (passed, false, 4, 4),
+        (copied, false, 1, 4),
+        (copied, true, 1, 4),
+        (&[NEXT], false, 1, 4),
+        (&[], false, 1, 4),
+    ] {
         let week = |name: &str, days| {
             let seconds = Some(days * DAY);
             BackupWriter::new(Some(name.to_owned()), Some(Retention { fulls, seconds }))
@@ -152,22 +211,10 @@ async fn the_next_home_ends_the_backups_of_a_cluster_that_is_gone_but_none_of_an
             let backups = storage.manifests("near").await.unwrap();
             backups.iter().filter(|backup| backup.cluster == CLUSTER).count()
         };
-        let save_next = async |keyspace, id: u32, day| {
-            let etcd = Etcd::new(3);
-            etcd.change(|history| {
-                (history.cluster, history.jumped, history.keyspace_id) = (1, REVISION_JUMP, Some(id))
-            });
-            let backups = Backups {
-                keyspace,
-                writer: &next,
-                tenant: Some(&tenant_of(&if id == 1 { format!("{:016x}-1", 1) } else { uid(id) })),
-                now: &move || day * DAY,
-                ..backups(&etcd, &storage)
-            };
-            let mut stored = backups.stored().await.unwrap();
-            backups.full(&mut stored).await.unwrap();
-            backups.expire(stored).await.unwrap();
-        };
+        if !homes.is_empty() {
+            record_homes(&storage, homes).await;
+        }
+        let save_next = async |keyspace, id, day| save_at_next(&storage, keyspace, id, &next, day).await;
         // A recovery long after the loss does not end the earlier times at once.
         save_next("near", 2, 20).await;
         save_next("near", 2, 26).await;
@@ -179,7 +226,7 @@ async fn the_next_home_ends_the_backups_of_a_cluster_that_is_gone_but_none_of_an
                 ..PurgedTenant::default()
             };
             let list = TenantList {
-                cluster: format!("{:016x}", 1),
+                cluster: NEXT.to_owned(),
                 purged: vec![purged],
                 ..TenantList::default()
             };
@@ -195,6 +242,6 @@ async fn the_next_home_ends_the_backups_of_a_cluster_that_is_gone_but_none_of_an
         } else {
             save_next("near", 2, 27).await;
         }
-        assert_eq!(left().await, kept, "{is_purged} {fulls}");
+        assert_eq!(left().await, kept, "{homes:?} {is_purged} {fulls}");
     }
 }
