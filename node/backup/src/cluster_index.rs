@@ -219,6 +219,24 @@ impl ClusterIndex {
         Ok(None)
     }
 
+    /// The first one that a cluster has written after a time.
+    pub(crate) async fn read_after(storage: &Storage, cluster: &str, time: u64) -> Result<Option<Self>, BackupError> {
+        let objects = IndexObject::list(storage, Some(cluster)).await?;
+        let mut later = objects
+            .iter()
+            .filter(|object| object.cluster.is_some() && object.time > time);
+        match later.next_back() {
+            Some(object) => object.read(storage).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// Takes a keyspace of another index of its cluster.
+    pub(crate) fn take_from(&mut self, other: &mut Self, name: &str) {
+        self.keyspaces.extend(other.keyspaces.remove_entry(name));
+        self.tenants.extend(other.tenants.remove_entry(name));
+    }
+
     /// The newest one of each cluster that has not fallen silent.
     pub(crate) async fn read_current(storage: &Storage) -> Result<Vec<Self>, BackupError> {
         let (objects, mut current) = (IndexObject::list(storage, None).await?, BTreeMap::new());

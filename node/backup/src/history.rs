@@ -3,7 +3,7 @@
 //! The backups of one cluster are its history. A location has several after a restore or a recovery, and after a rehearsal that
 //! has kept its source's schedule. Nothing here tells a successor from a copy, so a person chooses.
 
-use crate::catalog::date;
+use crate::catalog::{Point, date, plan_restore};
 use crate::cluster_index::ClusterIndex;
 use crate::homes::HomeRecords;
 use crate::manifest::Manifest;
@@ -202,8 +202,38 @@ impl ClusterHistory {
             index,
             departed: BTreeSet::new(),
         };
+        history.add_unindexed(storage, until).await?;
         history.leave_out_departed(storage).await?;
         Ok(Some(history))
+    }
+
+    /// An index lags behind a new tenant's first backup, so the next one may have tenants that were saved at a `time` already.
+    async fn add_unindexed(&mut self, storage: &Storage, time: u64) -> Result<(), BackupError> {
+        // Damage to a later index must not end earlier times.
+        let Ok(Some(index)) = ClusterIndex::read_after(storage, self.index.cluster(), time).await else {
+            return Ok(());
+        };
+        let mut next = Self { index, ..self.clone() };
+        let mut new = Vec::from_iter(next.index.keyspaces.keys().cloned());
+        new.retain(|name| !self.index.keyspaces.contains_key(name));
+        for name in new {
+            let folder = match next.folder(storage, &name).await {
+                Ok(folder) => folder,
+                Err(error @ BackupError::Storage { .. }) => return Err(error),
+                Err(_) => continue,
+            };
+            let mut backups = storage.list_readable(folder.name()).await?.0.manifests;
+            backups.retain(|backup| backup.cluster == self.cluster);
+            if plan_restore(
+                &backups,
+                heartbeats::resolve(storage, &backups, Point::Time(time)).await?,
+            )
+            .is_ok()
+            {
+                self.index.take_from(&mut next.index, &name);
+            }
+        }
+        Ok(())
     }
 
     async fn leave_out_departed(&mut self, storage: &Storage) -> Result<(), BackupError> {

@@ -245,3 +245,19 @@ async fn only_the_recorded_next_home_ends_a_clusters_backups_and_none_of_another
         assert_eq!(left().await, kept, "{homes:?} {is_purged} {fulls}");
     }
 }
+
+#[tokio::test]
+async fn a_time_has_the_tenant_that_was_saved_then_also_if_only_the_next_index_names_it() {
+    let (storage, mut keyspaces) = (in_memory(""), BTreeMap::new());
+    for (name, id, saved, since) in [("default", 1, 100, 100), ("late", 2, 100, 200), ("later", 3, 150, 200)] {
+        save(&storage, name, id, &UNNAMED, saved).await;
+        let layout = Default::default();
+        keyspaces.insert(name.to_owned(), IndexedKeyspace { id, layout, since });
+        if name != "late" {
+            let index = ClusterIndex::next(None, CLUSTER, keyspaces.clone(), |_| true);
+            index.write(&storage, since).await.unwrap();
+        }
+    }
+    let history = ClusterHistory::find(&storage, None, None, 100).await.unwrap().unwrap();
+    assert_eq!(Vec::from_iter(history.index.keyspaces.keys()), ["default", "late"]);
+}
