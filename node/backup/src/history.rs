@@ -209,8 +209,7 @@ impl ClusterHistory {
 
     /// An index lags behind a new tenant's first backup, so the next one may have tenants that were saved at a `time` already.
     async fn add_unindexed(&mut self, storage: &Storage, time: u64) -> Result<(), BackupError> {
-        // Damage to a later index must not end earlier times.
-        let Ok(Some(index)) = ClusterIndex::read_after(storage, self.index.cluster(), time).await else {
+        let Some(index) = ClusterIndex::read_after(storage, self.index.cluster(), time).await? else {
             return Ok(());
         };
         let mut next = Self { index, ..self.clone() };
@@ -224,12 +223,8 @@ impl ClusterHistory {
             };
             let mut backups = storage.list_readable(folder.name()).await?.0.manifests;
             backups.retain(|backup| backup.cluster == self.cluster);
-            if plan_restore(
-                &backups,
-                heartbeats::resolve(storage, &backups, Point::Time(time)).await?,
-            )
-            .is_ok()
-            {
+            let point = heartbeats::resolve(storage, &backups, Point::Time(time)).await?;
+            if plan_restore(&backups, point).is_ok() {
                 self.index.take_from(&mut next.index, &name);
             }
         }
