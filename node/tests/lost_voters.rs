@@ -2,7 +2,7 @@
 
 use crate::auth::{log_in, with};
 use crate::lost_quorum::{ended, post};
-use crate::support::{CLUSTER, Node, cluster_of, eventually, lay_out, leader_of, shard};
+use crate::support::{CLUSTER, Node, at_leader, cluster_of, eventually, lay_out, leader_of, shard};
 use althing_admin::recovery::{FENCE_PATH, META_PATH, SHARDS_PATH};
 use althing_admin::{KeyspaceRequest, NodeStatus, Partitioning};
 use althing_api::pb::etcdserverpb::auth_client::AuthClient;
@@ -114,12 +114,7 @@ async fn survivors_keep_all_keys_and_users_although_the_lost_voters_return_halfw
     let before = all_keys(&nodes[0], &log_in(&nodes[0], "root").await).await;
     assert_eq!(before.len(), 26);
     eventually("no replica moves", || async {
-        let layout = leader_of(&Vec::from_iter(&nodes), 0)
-            .await
-            .admin()
-            .layout()
-            .await
-            .unwrap();
+        let layout = at_leader(&nodes, async |admin| admin.layout().await).await;
         let replicas = || layout.members.iter().map(|member| member.replicas);
         let is_even = replicas().sum::<u32>() == 20 && replicas().all(|count| (1..=2).contains(&count));
         (is_even && layout.operations.is_empty())

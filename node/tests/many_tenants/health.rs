@@ -3,7 +3,7 @@
 use super::{create_as, replicated};
 use crate::keyspaces::{channel, put};
 use crate::support::requests::{changes_of, next, open};
-use crate::support::{Node, cluster_of, eventually, hand_over, leader_of, three};
+use crate::support::{Node, at_leader, cluster_of, eventually, hand_over, three};
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::maintenance_client::MaintenanceClient;
 use althing_api::pb::etcdserverpb::{CompactionRequest, MoveLeaderRequest, PutRequest, StatusRequest, StatusResponse};
@@ -154,8 +154,7 @@ async fn members_with_and_without_a_replica_show_one_status_and_a_term_that_neve
     for node in &nodes {
         seen = seen.max(status(node, "blue").await.raft_term);
     }
-    let admin = leader_of(&all, 0).await.admin();
-    admin.put_keyspace("blue", &with_quota(4)).await.unwrap();
+    at_leader(&nodes, async |admin| admin.put_keyspace("blue", &with_quota(4)).await).await;
     holders(&nodes, "blue", 4).await;
     agreed(&nodes, "blue", |shown| shown.raft_term >= seen).await;
 }

@@ -6,7 +6,7 @@ use crate::connections::raise_own_limit;
 use crate::keyspaces::{asked, channel};
 use crate::many_tenants::{create_all, create_as, replicated, tenant};
 use crate::support::requests::{changes_of, next, put};
-use crate::support::{Node, eventually, leader_of};
+use crate::support::{Node, at_leader, eventually, leader_of};
 use althing_admin::KeyspaceRequest;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::lease_client::LeaseClient;
@@ -329,8 +329,7 @@ async fn replicas_do_not_move_to_members_without_memory_for_them() {
             1_200
         );
     }
-    let admin = leader_of(&all, 0).await.admin();
-    admin.put_keyspace("blue", &replicated(2)).await.unwrap();
+    at_leader(&nodes, async |admin| admin.put_keyspace("blue", &replicated(2)).await).await;
     eventually("the move waits and says why", || async {
         let listed = leader_of(&all, 0).await.admin().keyspaces().await;
         let blue = listed.map_err(|error| error.to_string())?.keyspaces.remove(0);
@@ -345,7 +344,7 @@ async fn replicas_do_not_move_to_members_without_memory_for_them() {
     }
     assert_eq!(holders.len(), 1, "{holders:?}");
 
-    admin.drop_keyspace("green").await.unwrap();
+    at_leader(&nodes, async |admin| admin.drop_keyspace("green").await).await;
     for node in &nodes {
         eventually("it gets the replica", || async {
             let shards = node.status().await.shards;

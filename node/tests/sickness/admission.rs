@@ -5,7 +5,7 @@ use crate::bad_volumes::freezer;
 use crate::disk_full::Small;
 use crate::many_tenants::health::holders;
 use crate::many_tenants::{create_as, replicated};
-use crate::support::{Node, cluster_of, eventually, leader_of, requests, shard};
+use crate::support::{Node, at_leader, cluster_of, eventually, leader_of, requests, shard};
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::request_op::Request;
 use althing_api::pb::etcdserverpb::{
@@ -156,11 +156,6 @@ async fn a_majority_without_room_refuses_puts_at_all_members_and_still_deletes_a
     })
     .await
     .unwrap();
-    leader_of(&Vec::from_iter(&nodes), 0)
-        .await
-        .admin()
-        .drop_keyspace("blue")
-        .await
-        .unwrap();
+    at_leader(&nodes, async |admin| admin.drop_keyspace("blue").await).await;
     holders(&nodes, "blue", 0).await;
 }

@@ -7,7 +7,7 @@ use crate::many_tenants::health::holders;
 use crate::many_tenants::{create_as, replicated};
 use crate::staged_loads::call;
 use crate::support::requests::{changes_of, next, open};
-use crate::support::{Node, PATIENCE, cluster_of, eventually, hand_over, leader_of};
+use crate::support::{Node, PATIENCE, at_leader, cluster_of, eventually, hand_over, leader_of};
 use althing_admin::tenants::DELETION_PATH;
 use althing_api::pb::etcdserverpb::auth_client::AuthClient;
 use althing_api::pb::etcdserverpb::cluster_client::ClusterClient;
@@ -154,10 +154,10 @@ async fn a_holder_that_has_missed_a_revocation_refuses_the_tenant() {
         );
         assert!(nodes[stale].terminate().success());
         if is_of_ca {
-            let (admin, mut layout) = (leader_of(&Vec::from_iter(&nodes), 0).await.admin(), replicated(3));
+            let mut layout = replicated(3);
             layout.quota_bytes = Some(1 << 30);
-            admin.put_keyspace("blue", &layout).await.unwrap();
-            let version = admin.layout().await.unwrap().version;
+            at_leader(&nodes, async |admin| admin.put_keyspace("blue", &layout).await).await;
+            let version = at_leader(&nodes, async |admin| admin.layout().await).await.version;
             call(
                 &nodes[current..=current],
                 "POST keyspaces/blue/revocation",

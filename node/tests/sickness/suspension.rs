@@ -6,7 +6,7 @@ use crate::many_tenants::health::holders;
 use crate::many_tenants::{create_as, replicated};
 use crate::staged_loads::force_swap;
 use crate::support::requests::{changes_of, next, open_with};
-use crate::support::{Node, PATIENCE, eventually, hand_over, leader_of, metric};
+use crate::support::{Node, PATIENCE, at_leader, eventually, hand_over, metric};
 use althing_admin::conditions::{KeyspaceCondition, MemberConditionKind};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -88,12 +88,7 @@ async fn a_panic_at_all_replicas_costs_only_that_tenant_until_a_retry_or_a_force
         assert!(!retry(node, group).await);
     }
     eventually("the tenant has the condition", || async {
-        let conditions = leader_of(&Vec::from_iter(&nodes), 0)
-            .await
-            .admin()
-            .conditions()
-            .await
-            .unwrap();
+        let conditions = at_leader(&nodes, async |admin| admin.conditions().await).await;
         let only_blue = [("blue".to_owned(), vec![KeyspaceCondition::Suspended])].into();
         (conditions.keyspaces == only_blue)
             .then_some(())

@@ -449,7 +449,7 @@ impl Node {
     }
 }
 
-/// The outcome of a change of the members that may have to wait: for another change, for a learner, or for a new leader and its first entry.
+/// The outcome of a change that may have to wait: for another change, for a learner, or for a new leader and its first entry.
 /// Any other refusal ends the test.
 fn later<T>(changed: Result<T, AdminError>) -> Result<T, String> {
     const WAITS: [ProblemReason; 4] = [
@@ -463,6 +463,14 @@ fn later<T>(changed: Result<T, AdminError>) -> Result<T, String> {
         Err(AdminError::Refused { problem, .. }) if WAITS.contains(&problem.reason) => Err(problem.message),
         Err(error) => panic!("{error}"),
     }
+}
+
+/// Calls the meta group's leader, and again if that has just stepped down, as a sick one does.
+pub(crate) async fn at_leader<T>(nodes: &[Node], call: impl AsyncFn(AdminClient) -> Result<T, AdminError>) -> T {
+    eventually("the leader takes the call", || async {
+        later(call(leader_of(&Vec::from_iter(nodes), 0).await.admin()).await)
+    })
+    .await
 }
 
 /// Why a member has refused a call of its admin API.
