@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use althing_harness::command::run;
 use althing_harness::scrape::Scrape;
 use serde_json::{Value, json};
+use tokio::runtime::Runtime;
 
 use crate::fixtures::{CHANGE_LIMIT, Cluster, condition_of, insist, install_operator, testbed};
 use crate::l_hosted::ENTRIES;
@@ -21,6 +22,8 @@ use crate::moved_backups::{self, PRECISION, WRITTEN_KEYS, declare_backup};
 const BALLAST_OBJECTS: usize = 800;
 const BALLAST_BYTES: usize = 256 << 10;
 const WRITE_INTERVAL: Duration = Duration::from_millis(200);
+/// Shorter than the time after which a kube-apiserver closes an idle connection.
+const WRITE_LIMIT: Duration = Duration::from_secs(60);
 /// For how long the writes go on after a change.
 const AFTERMATH: Duration = Duration::from_secs(15);
 /// Within which backups go on after the loss of their node.
@@ -66,25 +69,31 @@ impl Apiserver {
     }
 
     /// Creates objects at a fixed rate during a change. Returns when each was acknowledged, with its name and version, or its error.
-    pub(crate) fn writes_during(
-        &self,
-        change: impl FnOnce(),
-    ) -> Vec<althing_harness::Result<(Instant, (String, Value))>> {
-        let (running, ended) = mpsc::channel::<()>();
+    pub(crate) fn writes_during(&self, change: impl FnOnce()) -> Vec<reqwest::Result<(Instant, (String, Value))>> {
+        // With a process and a handshake for each, writes that wait starve the cluster that they wait for.
+        let http = althing_admin::http::direct()
+            .tls_danger_accept_invalid_certs(true)
+            .timeout(WRITE_LIMIT)
+            .pool_idle_timeout(WRITE_LIMIT)
+            .build()
+            .unwrap();
+        let (runtime, (running, ended)) = (Runtime::new().unwrap(), mpsc::channel::<()>());
         let write = || {
-            let created = run(self
-                .curl(WRITTEN)
-                .args(["--json", r#"{"metadata": {"generateName": "w"}}"#]))?;
-            Ok((Instant::now(), version(&serde_json::from_str(&created).unwrap())))
+            let request = http.post(format!("{}{WRITTEN}", self.url)).bearer_auth("test");
+            runtime.spawn(async {
+                let response = request.json(&json!({"metadata": {"generateName": "w"}})).send().await?;
+                let created = response.error_for_status()?.json().await?;
+                Ok((Instant::now(), version(&created)))
+            })
         };
         thread::scope(|scope| {
             let is_due = move || ended.recv_timeout(WRITE_INTERVAL) == Err(RecvTimeoutError::Timeout);
-            let writer =
-                scope.spawn(move || Vec::from_iter(std::iter::from_fn(|| is_due().then(|| scope.spawn(write)))));
+            let writer = scope.spawn(move || Vec::from_iter(std::iter::from_fn(|| is_due().then(write))));
             change();
             thread::sleep(AFTERMATH);
             drop(running);
-            Vec::from_iter(writer.join().unwrap().into_iter().map(|write| write.join().unwrap()))
+            let writes = writer.join().unwrap().into_iter();
+            writes.map(|write| runtime.block_on(write).unwrap()).collect()
         })
     }
 
