@@ -266,7 +266,10 @@ mod tests {
             taken.to_string()
         };
         assert!(told("Secret orders-client").ends_with("declare the cluster under another name"));
-        assert!(told("Secret blue-keyspace").contains("declare the ShardLayout under another name"));
+        assert!(
+            told("Secret blue-keyspace")
+                .ends_with("declare the ShardLayout under another name. That of a deleted tenant goes with its purge")
+        );
     }
 
     #[test]

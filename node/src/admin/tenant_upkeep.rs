@@ -166,6 +166,7 @@ async fn expire_loads(context: &Context) {
             let is_over = context.renewals.silence(id, now).as_secs() >= FREEZE_SECONDS_MAX;
             let abandon = |map: TenantMap<'_>| {
                 map.abandon_closure(id, closure.operation, wall_seconds())
+                    .inspect_err(|error| tracing::warn!(keyspace = id.0, %error, "a fenced keyspace cannot be closed"))
                     .unwrap_or_default()
             };
             if is_over && update(context, &abandon).await {
