@@ -11,10 +11,13 @@ use crate::owners::{Folder, Owner};
 use crate::storage::Storage;
 use crate::{BackupError, Revision, heartbeats};
 use althing_admin::tenants::Order;
+use futures::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The keyspace that every backup of a whole cluster has.
 pub(crate) const DEFAULT_KEYSPACE: &str = "default";
+/// Of tenants' folders.
+const CONCURRENT_READS_MAX: usize = 8;
 
 /// When a cluster has written, in seconds since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -135,6 +138,23 @@ impl ClusterHistory {
         Folder::of(storage, name, Owner::new(&uid).at(self.index.cluster(), indexed.id)).await
     }
 
+    /// That folder, the cluster's backups in it, and the point in those that stands for `point`.
+    ///
+    /// # Errors
+    /// As [`Self::folder`], or if the storage refuses.
+    pub async fn backups(
+        &self,
+        storage: &Storage,
+        name: &str,
+        point: Point,
+    ) -> Result<(Folder, Vec<Manifest>, Point), BackupError> {
+        let folder = self.folder(storage, name).await?;
+        let mut backups = storage.list_readable(folder.name()).await?.0.manifests;
+        backups.retain(|backup| backup.cluster == self.cluster);
+        let point = heartbeats::resolve(storage, &backups, point).await?;
+        Ok((folder, backups, point))
+    }
+
     /// The time of the cluster's last backup of all keyspaces, and those that it has missed; `None` if it has missed none.
     ///
     /// # Errors
@@ -202,7 +222,9 @@ impl ClusterHistory {
             index,
             departed: BTreeSet::new(),
         };
-        history.add_unindexed(storage, until).await?;
+        if until < u64::MAX {
+            history.add_unindexed(storage, until).await?;
+        }
         history.leave_out_departed(storage).await?;
         Ok(Some(history))
     }
@@ -216,16 +238,12 @@ impl ClusterHistory {
         let mut new = Vec::from_iter(next.index.keyspaces.keys().cloned());
         new.retain(|name| !self.index.keyspaces.contains_key(name));
         for name in new {
-            let folder = match next.folder(storage, &name).await {
-                Ok(folder) => folder,
+            match next.backups(storage, &name, Point::Time(time)).await {
+                Ok((_, backups, point)) if plan_restore(&backups, point).is_err() => {}
+                Err(BackupError::NoBackup { .. }) => {}
                 Err(error @ BackupError::Storage { .. }) => return Err(error),
-                Err(_) => continue,
-            };
-            let mut backups = storage.list_readable(folder.name()).await?.0.manifests;
-            backups.retain(|backup| backup.cluster == self.cluster);
-            let point = heartbeats::resolve(storage, &backups, Point::Time(time)).await?;
-            if plan_restore(&backups, point).is_ok() {
-                self.index.take_from(&mut next.index, &name);
+                // Damaged backups fail their own restore, which names the cause.
+                Ok(_) | Err(_) => self.index.take_from(&mut next.index, &name),
             }
         }
         Ok(())
@@ -255,8 +273,11 @@ impl ClusterHistory {
             let succession = self.index.uid(name).and_then(|uid| table.succession(name, &uid));
             succession.is_some_and(|(_, left)| left.contains(cluster.as_str()))
         };
-        for name in Vec::from_iter(self.index.keyspaces.keys().filter(has_left).cloned()) {
-            if (self.folder(storage, &name).await).is_ok_and(|folder| !folder.clusters().contains(&cluster)) {
+        let left = Vec::from_iter(self.index.keyspaces.keys().filter(has_left).cloned());
+        let folders = Vec::from_iter(left.iter().map(|name| self.folder(storage, name)));
+        let folders: Vec<_> = stream::iter(folders).buffered(CONCURRENT_READS_MAX).collect().await;
+        for (name, folder) in left.into_iter().zip(folders) {
+            if folder.is_ok_and(|folder| !folder.clusters().contains(&cluster)) {
                 self.index.keyspaces.remove(&name);
                 self.departed.insert(name);
             }

@@ -35,6 +35,8 @@ const LIST_INTERVAL: Duration = Duration::from_secs(1);
 const LISTS_PER_DEPARTURE: u32 = 5;
 /// Between two looks at the layouts.
 const INDEX_INTERVAL: Duration = Duration::from_secs(5);
+/// The same after a keyspace's first backup, whose report waits for the index.
+const INDEX_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// A follower that lasts for so many segments works. Storage that only refuses writes lets it start.
 const STABLE_SEGMENTS: u32 = 3;
 /// Seconds between two looks of a follower at the index, if nothing changes. It is written again when it is a day old.
@@ -93,8 +95,8 @@ async fn with_layouts(cluster: &AdminTarget) -> Result<(TenantList, Vec<Keyspace
     ))
 }
 
-/// Writes the index if it has changed or is old, and returns it with its time. It waits for a backup of `default`, by which a restore
-/// finds the cluster, unless that is a standby. It also names the tenants whose backups have failed, so that
+/// Writes the index if it has changed or is old, and returns it with its time. A cluster's first one waits for a backup of `default`,
+/// by which a restore finds the cluster, unless that is a standby. It also names the tenants whose backups have failed, so that
 /// no check or restore succeeds without them.
 async fn write_index(
     run: &BackupRun<'_>,
@@ -106,10 +108,8 @@ async fn write_index(
     // After the index: a follower may have added a keyspace to it meanwhile.
     let (list, layouts) = with_layouts(cluster).await?;
     let is_saved = |uid: &str| saved_uids.contains(uid);
-    if !list
-        .named(DEFAULT_KEYSPACE)
-        .is_some_and(|default| is_saved(&default.uid) || default.phase == TenantPhase::Loading)
-    {
+    let can_begin = |default: &TenantInfo| is_saved(&default.uid) || default.phase == TenantPhase::Loading;
+    if own.is_none() && !list.named(DEFAULT_KEYSPACE).is_some_and(can_begin) {
         return Ok(None);
     }
     // A cluster's first one follows that of the cluster that it may be restored from.
@@ -320,18 +320,31 @@ async fn next_tenants(
 
 /// Runs beside the lists, which must not wait for the storage.
 async fn index_regularly(run: &BackupRun<'_>, cluster: &AdminTarget, status: &FollowerStatus) -> Infallible {
-    let mut indexed = None;
+    let (mut indexed, mut saved) = (None, BTreeSet::new());
     loop {
-        tokio::time::sleep(INDEX_INTERVAL).await;
+        let first_backup = async {
+            loop {
+                tokio::time::sleep(INDEX_INTERVAL_MIN).await;
+                if status.state().saved.keys().any(|id| !saved.contains(id)) {
+                    break;
+                }
+            }
+        };
+        let _ = tokio::time::timeout(INDEX_INTERVAL, first_backup).await;
+        saved = status.state().saved.keys().copied().collect();
         let look = async {
             let (listed, layouts) = with_layouts(cluster).await?;
-            let saved = BTreeSet::from_iter(status.state().saved.keys().copied());
             let uids = uids(status, &saved, &listed);
             let changes = (listed.tenants, listed.orders, listed.purged, layouts);
             let state = Some((changes, uids.clone(), now() / INDEX_LOOK_SECONDS, run.turns.ended()));
             // Requests to the storage cost money.
             if state != indexed {
-                write_index(run, cluster, &uids).await?;
+                let ids = match write_index(run, cluster, &uids).await? {
+                    Some((_, index)) => index.keyspaces.values().map(|keyspace| keyspace.id).collect(),
+                    // No restore of all keyspaces begins without an index.
+                    None => saved.clone(),
+                };
+                status.state().note_index(ids);
                 indexed = state;
             }
             Ok::<_, TransferError>(())

@@ -46,6 +46,8 @@ pub(super) struct FollowerState {
     pub(super) conflict: Option<String>,
     /// What may be reported; `None`: all that is saved.
     pub(super) confirmed: Option<SavedTimes>,
+    /// Those that no restore of all keyspaces would leave out. Only they are reported as saved. `None`: it saves one keyspace.
+    indexed: Option<BTreeSet<u32>>,
     /// The keyspaces that a promotion has taken from the cluster, each with the time at which its name was found to be back.
     lost: BTreeMap<u32, Option<u64>>,
     /// Whether another site follows the location.
@@ -93,10 +95,22 @@ impl FollowerState {
         self.common_until.filter(|common| *common <= until)
     }
 
+    /// Notes the keyspaces of the newest index. One that has left it is reported for as long as it is followed.
+    pub(super) fn note_index(&mut self, mut ids: BTreeSet<u32>) {
+        ids.extend(self.until.keys().filter(|id| self.is_indexed(**id)));
+        self.indexed = Some(ids);
+    }
+
+    fn is_indexed(&self, id: u32) -> bool {
+        self.indexed.as_ref().is_none_or(|indexed| indexed.contains(&id))
+    }
+
     pub(super) fn saved_times(&mut self) -> SavedTimes {
+        let mut each = self.until.clone();
+        each.retain(|id, _| self.is_indexed(*id));
         SavedTimes {
-            common: self.common_until(),
-            each: self.until.clone(),
+            common: self.common_until().filter(|_| !each.is_empty()),
+            each,
         }
     }
 
@@ -179,7 +193,7 @@ impl FollowerStatus {
             (*id, progress)
         };
         TransferReport {
-            keyspace_ids: state.saved.keys().copied().collect(),
+            keyspace_ids: state.saved.keys().copied().filter(|id| state.is_indexed(*id)).collect(),
             failure: fault.or(state.failures.values().next()).cloned(),
             conflict: state.conflict.clone(),
             until,
@@ -193,6 +207,7 @@ impl FollowerStatus {
     pub(super) async fn start(port: Option<u16>, all_keyspaces: bool) -> Result<Self, TransferError> {
         let status = Self::default();
         status.state().confirmed = all_keyspaces.then(SavedTimes::default);
+        status.state().indexed = all_keyspaces.then(BTreeSet::new);
         let Some(port) = port else { return Ok(status) };
         let served = status.clone();
         crate::status_port::serve(port, move || served.report(all_keyspaces).to_json()).await?;
@@ -266,6 +281,27 @@ mod tests {
         let times = status.state().saved_times();
         status.state().confirm(times, 120, |name| name == "blue");
         assert_eq!(told(), [None, Some(110)], "after a heartbeat that was under way");
+    }
+
+    #[tokio::test]
+    async fn a_keyspace_is_reported_as_saved_only_once_an_index_has_it() {
+        let status = FollowerStatus::start(None, true).await.unwrap();
+        for id in [1, 2] {
+            let (name, saved) = (String::new(), Mark { time: 100, revision: 5 });
+            status.state().save(id, SavedKeyspace { name, saved }, EVERY);
+        }
+        for (indexed, untils) in [
+            (vec![], [None; 2]),
+            (vec![1], [Some(100), None]),
+            (vec![1, 2], [Some(100); 2]),
+        ] {
+            status.state().note_index(indexed.iter().copied().collect());
+            let times = status.state().saved_times();
+            status.state().confirm(times, 100, |_| false);
+            let report = status.report(true);
+            assert_eq!([1, 2].map(|id| report.keyspaces[&id].until), untils);
+            assert_eq!((report.keyspace_ids, report.until), (indexed, untils[0]));
+        }
     }
 
     #[test]

@@ -49,6 +49,11 @@ pub(crate) async fn history(
             "the last backup of all keyspaces, at {time}, has missed {names}; only an earlier state of these is saved"
         );
     }
+    if let Some(ClusterHistory { departed, index, .. }) = &found {
+        for name in departed.iter().filter(|name| !index.keyspaces.contains_key(*name)) {
+            warn!("{name} is left out: its tenant has departed since, and this cluster's backups of it are gone");
+        }
+    }
     found.ok_or_else(|| {
         let when = if until.is_some() { " up to that time" } else { "" };
         TransferError::new(format!(
@@ -308,14 +313,11 @@ pub(super) async fn restore(
     stages.has_closed.set(false);
     let mut names: BTreeSet<&String> = history.index.keyspaces.keys().collect();
     names.extend(loads.iter().map(|load| &load.endpoints.keyspace));
-    for name in history.departed.iter().filter(|name| !names.contains(name)) {
-        warn!("{name} is left out: its tenant has departed since, and its backups are deleted");
-    }
     let mut others = storage.keyspaces().await.unwrap_or_default();
     others.retain(|name| !names.contains(name) && name_of(name) == *name);
     if !others.is_empty() {
         info!(
-            "there are backups of {} too: of deleted tenants, of other clusters, or saved by rollbacks. `backup --list` shows whose they are",
+            "there are backups of {} too: of tenants that were deleted or came later, of other clusters, or saved by rollbacks. `backup --list` shows whose they are",
             some_of(&others)
         );
     }

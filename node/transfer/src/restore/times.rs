@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use althing_backup::catalog::{Point, date, plan_with_keys};
-use althing_backup::heartbeats::{self, ConfirmedTimes};
+use althing_backup::heartbeats::ConfirmedTimes;
 use althing_backup::history::ClusterHistory;
 use althing_backup::owners::Folder;
 use althing_backup::{BackupError, Revision};
@@ -30,10 +30,7 @@ impl RestoreRun<'_> {
         name: &str,
         point: Point,
     ) -> Result<SavedPoint, BackupError> {
-        let folder = history.folder(self.storage, name).await?;
-        let mut manifests = self.storage.list_readable(folder.name()).await?.0.manifests;
-        manifests.retain(|manifest| manifest.cluster == history.cluster);
-        let point = heartbeats::resolve(self.storage, &manifests, point).await?;
+        let (folder, manifests, point) = history.backups(self.storage, name, point).await?;
         let through = plan_with_keys(&manifests, point, self.keys)?.through;
         Ok(SavedPoint { folder, point, through })
     }

@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use althing_admin::transfer::TransferReport;
+use althing_backup::cluster_index::ClusterIndex;
 use althing_launcher::Addresses;
 use althing_transfer::TransferError;
 use althing_transfer::backup::{self, BackupMode, BackupSchedule};
@@ -95,12 +96,27 @@ impl Sequence {
             };
             let report: TransferReport = response.json().await.unwrap();
             self.note_status(saver, &report);
+            self.assert_indexed(saver, &report).await;
             for tenant in self.tenants.iter().filter(|tenant| saver.saves(tenant)) {
                 let until = report.keyspaces.get(&tenant.home.keyspace_id).and_then(|own| own.until);
                 are_current &= until >= tenant.unchanged_since(u64::MAX).max(Some(time));
             }
         }
         are_current
+    }
+
+    /// The follower may die now, and a restore of all keyspaces then has only those of the index.
+    async fn assert_indexed(&self, saver: Saver, report: &TransferReport) {
+        let (mirror, cluster) = (self.gateway.mirror(&self.prefix), &self.sites[saver.site].id);
+        let newest = ClusterIndex::read_of(&mirror, Some(cluster), u64::MAX).await.unwrap();
+        let Some((_, index)) = newest.filter(|_| saver.only.is_none()) else {
+            return;
+        };
+        for tenant in self.tenants.iter().filter(|tenant| saver.saves(tenant)) {
+            let is_reported = report.keyspace_ids.contains(&tenant.home.keyspace_id);
+            let is_indexed = index.keyspaces.contains_key(tenant.name);
+            assert!(is_indexed || !is_reported, "{} is not in {index:?}", tenant.name);
+        }
     }
 
     fn note_status(&mut self, saver: Saver, report: &TransferReport) {
