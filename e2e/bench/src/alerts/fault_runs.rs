@@ -11,7 +11,7 @@ use althing_harness::progress::Step;
 use althing_harness::prometheus::ActiveAlert;
 
 use super::Programs;
-use super::cluster::{CLUSTER, Cluster};
+use super::cluster::{CLUSTER, Cluster, NAME};
 use super::harm::{BEAT, Harm};
 use super::kubelet::Storage;
 use super::plan::{self, Fault, INTERVAL, Run};
@@ -120,7 +120,7 @@ fn carry_out(site: &Site<'_>, run: Run, seen: &mut BTreeSet<String>) -> Result<F
     if has_cluster {
         site.api.delete(&cluster.path(CLUSTER))?;
         // Otherwise its alerts would never end.
-        let told = format!(r#"althing_cluster_condition{{namespace="{namespace}"}}"#);
+        let told = format!(r#"althing_cluster_condition{{namespace="{namespace}",name="{NAME}"}}"#);
         cluster.wait("the operator has no metrics of the deleted cluster", || {
             let left = site.prometheus.query(&told).map_err(|error| error.to_string())?;
             left.is_empty().then_some(()).ok_or_else(|| format!("{left:?}"))

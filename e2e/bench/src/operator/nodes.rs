@@ -132,9 +132,10 @@ impl<'a> Nodes<'a> {
         let jobs: Jobs = self.client.get(JOBS).await?;
         for Metadata { name, namespace, .. } in jobs.items.into_iter().map(|job| job.metadata) {
             if Place::named(&name).is_some_and(Place::is_agent) && self.agents.insert(name.clone()) {
+                let account = name.trim_end_matches("-agent");
                 let pod = json!({
                     "metadata": {"name": name, "labels": {"batch.kubernetes.io/job-name": name}},
-                    "spec": {"containers": [{"name": "agent", "image": "althing"}]},
+                    "spec": {"serviceAccountName": account, "containers": [{"name": "agent", "image": "althing"}]},
                 });
                 let pods = format!("/api/v1/namespaces/{namespace}/pods");
                 self.client.call(Method::POST, &pods, pod.to_string().into()).await?;
