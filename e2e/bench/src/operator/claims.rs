@@ -1,5 +1,7 @@
 //! Measures what one more claim costs the operator, among few and among many claims of a pool of ten clusters.
 
+use std::fs::File;
+use std::io::{self, Seek, SeekFrom};
 use std::time::Duration;
 
 use althing_harness::apiserver::client::{Answer, Client};
@@ -16,11 +18,15 @@ use super::super::load::Clock;
 use super::super::report::{median, mib, table};
 use super::install::RESOURCES;
 use super::layouts::wait_ready;
+use super::report::request;
 use super::{CLIENTS, Clusters, Measured, Options, PER_NAMESPACE, beside_nodes, with_operator};
 
 const CLUSTERS: u32 = 10;
 /// The pool's name and namespace. Its clusters get the names that the simulated members expect.
 const POOL: &str = "bench";
+/// How the namespaces of the first claims begin, and those of the further ones.
+const TEAM: &str = "team-";
+const FURTHER: &str = "further-";
 /// Single claims that are added to each number, one in each [`WINDOW`].
 const PROBES: u32 = 5;
 /// Longer than the time between two regular checks of a layout, so that it has all that follows from a claim.
@@ -38,10 +44,10 @@ struct ClaimFigures {
     further_ready_seconds: f64,
     /// Requests that name a further claim, its namespace or its layout.
     own_requests: f64,
-    /// All requests in the window of a further claim.
-    window_requests: f64,
-    /// The same in a window without one.
-    idle_requests: f64,
+    /// Requests that name no claim, such as those for its cluster: in the window of a further claim, and in the next one.
+    shared_requests: [f64; 2],
+    /// The same for those that name other claims. Each is checked every five minutes.
+    neighbour_requests: [f64; 2],
     rss: u64,
 }
 
@@ -60,8 +66,8 @@ impl ClaimReport {
             "all Ready s",
             "one more s",
             "its requests",
-            "all in its 15 s",
-            "all in idle 15 s",
+            "for clusters (idle)",
+            "for other claims (idle)",
             "operator MiB",
         ];
         let mut table = table(header, 0..7);
@@ -71,8 +77,8 @@ impl ClaimReport {
                 format!("{:.0}", run.all_ready_seconds),
                 format!("{:.1}", run.further_ready_seconds),
                 format!("{:.0}", run.own_requests),
-                format!("{:.0}", run.window_requests),
-                format!("{:.0}", run.idle_requests),
+                format!("{:.0} ({:.0})", run.shared_requests[0], run.shared_requests[1]),
+                format!("{:.0} ({:.0})", run.neighbour_requests[0], run.neighbour_requests[1]),
                 format!("{:.0}", mib(run.rss)),
             ]);
         }
@@ -131,7 +137,9 @@ async fn claim(client: &Client, namespace: &str, name: &str) -> Answer<String> {
 }
 
 async fn fill(client: &Client, numbers: std::ops::Range<u32>, step: &Step) -> Answer<()> {
-    let (clock, namespace) = (Clock::start(), |number: u32| format!("team-{}", number / PER_NAMESPACE));
+    let (clock, namespace) = (Clock::start(), |number: u32| {
+        format!("{TEAM}{}", number / PER_NAMESPACE)
+    });
     for number in numbers.clone().filter(|number| number.is_multiple_of(PER_NAMESPACE)) {
         client.create_namespace(&namespace(number)).await?;
     }
@@ -162,34 +170,53 @@ async fn measure(
     let (clock, claims) = (Clock::start(), numbers.end);
     fill(client, numbers, step).await?;
     let all_ready_seconds = clock.now().as_secs_f64();
-    let count = |word: &str| {
-        let requests = measured.requests_where(|line| line.contains(word));
-        Ok::<_, String>(requests.map_err(|error| error.to_string())?.values().sum::<u64>() as f64)
-    };
     sleep(WINDOW * 2).await;
-    let (mut ready, mut own, mut window, mut idle) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut audit = File::open(&measured.audit).map_err(|error| error.to_string())?;
+    audit.seek(SeekFrom::End(0)).map_err(|error| error.to_string())?;
+    let mut probes = Vec::new();
     for probe in 0..PROBES {
-        let namespace = format!("further-{claims}-{probe}");
+        let namespace = format!("{FURTHER}{claims}-{probe}");
         client.create_namespace(&namespace).await?;
-        let (before, clock) = (count("")?, Clock::start());
+        let clock = Clock::start();
         wait_ready(client, &claim(client, &namespace, "etcd").await?, 1).await?;
-        ready.push(clock.now().as_secs_f64());
+        let ready = clock.now().as_secs_f64();
         sleep(WINDOW.saturating_sub(clock.now())).await;
-        let after = count("")?;
-        own.push(count(&namespace)?);
+        let [own, shared, neighbours] = new_requests(&mut audit, &namespace)?;
         sleep(WINDOW).await;
-        window.push(after - before);
-        idle.push(count("")? - after);
+        let [late, idle_shared, idle_neighbours] = new_requests(&mut audit, &namespace)?;
+        probes.push([ready, own + late, shared, idle_shared, neighbours, idle_neighbours]);
     }
-    let [further_ready_seconds, own_requests, window_requests, idle_requests] =
-        [ready, own, window, idle].map(|values| median(values).expect("invariant: there are probes"));
+    let [
+        further_ready_seconds,
+        own_requests,
+        shared,
+        idle_shared,
+        neighbours,
+        idle_neighbours,
+    ] = std::array::from_fn(|at| {
+        median(probes.iter().map(|probe| probe[at]).collect()).expect("invariant: there are probes")
+    });
     Ok(ClaimFigures {
         claims,
         all_ready_seconds,
         further_ready_seconds,
         own_requests,
-        window_requests,
-        idle_requests,
+        shared_requests: [shared, idle_shared],
+        neighbour_requests: [neighbours, idle_neighbours],
         rss: measured.sample().map_err(|error| error.to_string())?.rss,
     })
+}
+
+/// Counts the requests since the last call: those that name this namespace, no claim, and other claims.
+fn new_requests(audit: &mut File, namespace: &str) -> Answer<[f64; 3]> {
+    let (lines, mut counts) = (io::read_to_string(audit).map_err(|error| error.to_string())?, [0.0; 3]);
+    for line in lines.lines().filter(|line| request(line).is_some()) {
+        let kind = match (line.contains(namespace), line.contains(TEAM) || line.contains(FURTHER)) {
+            (true, _) => 0,
+            (false, false) => 1,
+            (false, true) => 2,
+        };
+        counts[kind] += 1.0;
+    }
+    Ok(counts)
 }

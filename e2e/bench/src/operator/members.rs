@@ -6,6 +6,7 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use althing_admin::conditions::{self, Conditions};
 use althing_admin::homes::{HomeReport, NameStanding};
 use althing_admin::tenants::{self, CLOSED_LEVEL, TenantInfo, TenantList, state_id};
 use althing_admin::{
@@ -112,6 +113,7 @@ impl Group {
             _ if place.is_agent() => return json(&self.homes()),
             ("GET", tenants::LIST_PATH) => return json(&self.tenants()),
             ("POST", path) if path.ends_with("/revocation") => return Some(b"{}".to_vec()),
+            ("GET", conditions::PATH) => return json(&Conditions::default()),
             ("GET", paths::STATUS) => return json(&self.status(place)),
             ("GET", paths::MEMBERS) => return json(&self.members()),
             ("GET", paths::LAYOUT) => return json(&self.layout()),

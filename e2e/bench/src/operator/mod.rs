@@ -296,16 +296,11 @@ impl Measured {
 
     /// Its requests to the apiserver so far.
     fn requests(&self) -> Result<BTreeMap<String, u64>> {
-        self.requests_where(|_| true)
-    }
-
-    /// Those whose line in the apiserver's log `is_meant`.
-    fn requests_where(&self, is_meant: impl Fn(&str) -> bool) -> Result<BTreeMap<String, u64>> {
         let file = File::open(&self.audit).map_err(Error::io("open", &self.audit))?;
         let mut requests = BTreeMap::new();
         for line in BufReader::new(file).lines() {
             let line = line.map_err(Error::io("read", &self.audit))?;
-            if let Some(request) = report::request(&line).filter(|_| is_meant(&line)) {
+            if let Some(request) = report::request(&line) {
                 *requests.entry(request).or_default() += 1;
             }
         }
