@@ -78,12 +78,12 @@ impl Histories {
         Ok(self.0.keys().next().cloned())
     }
 
-    /// Checks that a history that a person has named is here.
-    pub(crate) fn named(&self, cluster: &str) -> Result<String, BackupError> {
+    /// Checks that a history that a person has named is here. `of` says what was looked for.
+    pub(crate) fn named(&self, cluster: &str, of: &str) -> Result<String, BackupError> {
         let found = self.0.keys().find(|known| known.eq_ignore_ascii_case(cluster));
         found
             .cloned()
-            .ok_or_else(|| self.refusal(&format!("there is no backup of cluster {cluster} here")))
+            .ok_or_else(|| self.refusal(&format!("cluster {cluster} has no backup of {of} here")))
     }
 
     fn refusal(&self, why: &str) -> BackupError {
@@ -94,7 +94,7 @@ impl Histories {
         };
         let listed = histories.into_iter().map(line).collect::<Vec<_>>().join(", ");
         let what = if listed.is_empty() {
-            format!("{why}, nor of any other")
+            format!("{why}, nor has any other")
         } else {
             format!("{why}; name one of these with --history, or in the field `history`. The oldest is first: {listed}")
         };
@@ -200,7 +200,7 @@ impl ClusterHistory {
         histories.add(newest.cluster(), written, Revision(0));
         histories.narrow(|cluster, _| Some(cluster) != target);
         let cluster = if let Some(named) = named {
-            histories.named(named)?
+            histories.named(named, "all keyspaces")?
         } else {
             histories.narrow(|_, first| first <= until);
             histories.choose(None)?.unwrap_or_default()
@@ -299,7 +299,7 @@ pub async fn delete(storage: &Storage, cluster: &str, now: u64) -> Result<usize,
             folders.extend(backup.cluster.eq_ignore_ascii_case(cluster).then(|| backup.folder()));
         }
     }
-    let cluster = histories.named(cluster)?;
+    let cluster = histories.named(cluster, "any keyspace")?;
     let refuse = |why: &str| {
         Err(BackupError::NoBackup {
             what: format!("cluster {cluster} {why}; nothing was deleted"),

@@ -118,7 +118,7 @@ impl Restore<'_> {
         let resumed = place.and_then(|place| all.iter().find(|backup| backup.folder() == place.full));
         let mut histories = Histories::of(&all);
         let cluster = match (options.history.filter(|_| !all.is_empty()), resumed) {
-            (Some(named), _) => Some(histories.named(named)?),
+            (Some(named), _) => Some(histories.named(named, "this keyspace")?),
             (None, Some(resumed)) => Some(resumed.cluster.clone()),
             (None, None) => {
                 histories.narrow(|cluster, first| match point {
