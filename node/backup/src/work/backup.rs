@@ -28,6 +28,7 @@ use crate::{
 use ring::rand::{SecureRandom, SystemRandom};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 /// How often all keys are read from the beginning because a compaction has overtaken both the reader and its watch.
@@ -39,6 +40,8 @@ const INTERRUPTED_SECONDS: u64 = 86_400;
 const CAUGHT_UP: Duration = Duration::from_millis(250);
 /// Rounds before a freeze, with a storage that is never so fast.
 const CATCH_UP_ROUNDS_MAX: u32 = 6;
+/// Objects that a process compresses at a time: more than the full backups that take turns, so that a segment waits for none.
+const ENCODERS_MAX: usize = 6;
 
 /// Writes the backups of one keyspace.
 pub struct Backups<'a> {
@@ -471,7 +474,7 @@ impl Backups<'_> {
                 let rest = if more { pieces.pop() } else { None };
                 batch = rest.unwrap_or_default();
                 for piece in pieces {
-                    self.write_object(manifest, &piece).await?;
+                    self.write_object(manifest, piece).await?;
                 }
             }
             (self.report)(progress);
@@ -554,10 +557,19 @@ impl Backups<'_> {
         }
     }
 
-    async fn write_object(&self, manifest: &mut Manifest, batch: &LoadBatch) -> Result<(), BackupError> {
+    async fn write_object(&self, manifest: &mut Manifest, batch: LoadBatch) -> Result<(), BackupError> {
+        static ENCODERS: Semaphore = Semaphore::const_new(ENCODERS_MAX);
         let (folder, name) = (manifest.folder(), format!("{:08}.rows", manifest.objects.len()));
-        let (record, bytes) = encode_object(&folder, &name, batch, self.seal()?)?;
-        self.storage.write(&format!("{folder}/{name}"), bytes).await?;
+        let (path, turn) = (format!("{folder}/{name}"), ENCODERS.acquire().await);
+        let seal = self.seal()?.map(|seal| (seal.key.clone(), seal.nonce));
+        // An object may take a second to compress, and one task follows all keyspaces of a cluster.
+        let encoded = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            let seal = seal.as_ref().map(|(key, nonce)| Seal { key, nonce: *nonce });
+            encode_object(&folder, &name, &batch, seal)
+        });
+        let (record, bytes) = encoded.await.expect("invariant: encoding does not panic")?;
+        self.storage.write(&path, bytes).await?;
         manifest.objects.push(record);
         Ok(())
     }

@@ -72,7 +72,7 @@ impl Backups<'_> {
             changes,
         };
         for piece in batch.split(OBJECT_BYTES) {
-            self.write_object(&mut manifest, &piece).await?;
+            self.write_object(&mut manifest, piece).await?;
         }
         self.write_manifest(&manifest).await
     }

@@ -160,7 +160,7 @@ impl Backups<'_> {
         };
         progress.add(&segment.batch);
         for piece in segment.batch.clone().split(OBJECT_BYTES) {
-            self.write_object(&mut manifest, &piece).await?;
+            self.write_object(&mut manifest, piece).await?;
         }
         if let Some(users) = users {
             self.write_users(&mut manifest, users).await?;
