@@ -320,7 +320,7 @@ async fn next_tenants(
 
 /// Runs beside the lists, which must not wait for the storage.
 async fn index_regularly(run: &BackupRun<'_>, cluster: &AdminTarget, status: &FollowerStatus) -> Infallible {
-    let (mut indexed, mut saved) = (None, BTreeSet::new());
+    let (mut indexed, mut written, mut saved) = (None, None, BTreeSet::new());
     loop {
         let first_backup = async {
             loop {
@@ -339,13 +339,15 @@ async fn index_regularly(run: &BackupRun<'_>, cluster: &AdminTarget, status: &Fo
             let state = Some((changes, uids.clone(), now() / INDEX_LOOK_SECONDS, run.turns.ended()));
             // Requests to the storage cost money.
             if state != indexed {
-                let ids = match write_index(run, cluster, &uids).await? {
-                    Some((_, index)) => index.keyspaces.values().map(|keyspace| keyspace.id).collect(),
+                let (time, index) = write_index(run, cluster, &uids).await?.unzip();
+                let ids = match index {
+                    Some(index) => index.keyspaces.values().map(|keyspace| keyspace.id).collect(),
                     // No restore of all keyspaces begins without an index.
                     None => saved.clone(),
                 };
                 status.state().note_index(ids);
-                indexed = state;
+                // A new one is looked at once more: a full backup may have written one at the same time, without the newest tenant.
+                indexed = state.filter(|_| std::mem::replace(&mut written, time) == time);
             }
             Ok::<_, TransferError>(())
         };
