@@ -333,6 +333,15 @@ async fn a_rehearsal_is_not_restored_unasked_although_it_has_written_last() {
     assert!(refusal.to_string().contains("--history"), "{refusal}");
     let refusal = reader(storage, "t1").find(Point::Latest, Default::default()).await;
     assert!(refusal.unwrap_err().to_string().contains("--history"));
+    let options = RestoreOptions {
+        history: Some("ff"),
+        ..RestoreOptions::default()
+    };
+    let refusal = reader(storage, "t1").find(Point::Latest, options).await.unwrap_err();
+    assert!(
+        refusal.to_string().contains("ff has no backup of this keyspace"),
+        "{refusal}"
+    );
     let before_the_copy = ClusterHistory::find(storage, None, None, model.clusters[1].began).await;
     assert_eq!(before_the_copy.unwrap().unwrap().cluster, model.clusters[0].id);
 }
